@@ -1,9 +1,14 @@
 //! DeleteTopics (20), v1 to v6 (`ControllerApis.deleteTopics`, 4.3.1).
 //!
-//! Topics are identified by name or, from v6 on, by id. A deletion is one record; applying it also removes
-//! partitions and configurations. The results are in random order, so that their positions reveal nothing
+//! Topics are identified by name or, from v6 on, by id. Applying a RemoveTopicRecord also removes partitions
+//! and configurations. The results are in random order, so that their positions reveal nothing
 //! about topics that the caller may not describe. For such a topic, the response shows neither whether a name
 //! exists nor the name of an id.
+//!
+//! Unlike Kafka, YAKt also writes a deletion of each configuration key. A broker that replays a topic's first key and
+//! its RemoveTopicRecord in one step, as after a restart, keeps the keys and applies them to the next topic of that name
+//! (`ConfigurationsDelta.replay`, 3.9 to 4.4.0). The deletions come after the RemoveTopicRecord, so no offset has the
+//! topic without its configuration: no broker applies its default retention to it, and the history has the keys.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +17,16 @@ use kafka_protocol::messages::delete_topics_response::DeletableTopicResult;
 use kafka_protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse, TopicName};
 
 use super::{WriteRequest, check_record_count, count_names, message};
-use crate::ids::{ApiKey, TopicId, Uuid};
-use crate::records::RemoveTopicRecord;
+use crate::ids::{ApiKey, ConfigResource, TopicId, Uuid};
+use crate::image::Image;
+use crate::records::batch::BATCH_BYTES_MAX;
+use crate::records::{Record, RemoveTopicRecord};
 use crate::refusal::{self, Refusal};
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::mutation_quota::MutationQuota;
 use crate::rules::placement::shuffle;
 use crate::rules::policy::guard::PolicyGuard;
+use crate::rules::stored_features::config_record;
 use crate::rules::{Decision, DecisionContext};
 
 /// The first version in which clients know THROTTLING_QUOTA_EXCEEDED.
@@ -27,6 +35,12 @@ const STRICT_QUOTA_SINCE: i16 = 5;
 /// After this many deleted partitions, further topics are refused: partitions are removed from the image one
 /// by one, and no other request is decided meanwhile. A single topic may have more.
 const PARTITIONS_PER_REQUEST_MAX: usize = 200_000;
+
+/// Most bytes of the deletions of keys in one request. The rest of the batch holds the RemoveTopicRecords and the
+/// records of earlier requests.
+const KEY_DELETION_BYTES_MAX: usize = BATCH_BYTES_MAX - 1024 * 1024;
+/// Most bytes of such a deletion in a batch, without the names of its topic and its key.
+const KEY_DELETION_OVERHEAD_BYTES_MAX: usize = 32;
 
 impl WriteRequest for DeleteTopicsRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Self::Response>, Refusal> {
@@ -68,6 +82,7 @@ fn delete_topics(
     let mut quota = MutationQuota::of(ctx, STRICT_QUOTA_SINCE);
     let mut guard = PolicyGuard::of(ctx);
     let mut records = Vec::new();
+    let mut deleted_resources = Vec::new();
     let mut partitions = 0;
     for (topic_id, name) in to_delete {
         let Some(name) = name else { continue };
@@ -80,17 +95,34 @@ fn delete_topics(
             Ok(()) => {
                 partitions += count;
                 records.push(RemoveTopicRecord { topic_id }.into());
+                deleted_resources.push(ConfigResource::topic(name.as_str()));
                 results.push(success_result(name, topic_id));
             }
             Err(refusal) => results.push(error_result(Some(&name), topic_id, &refusal)),
         }
     }
     check_record_count(&records)?;
+    records.extend(key_deletions(ctx.image, &deleted_resources));
     shuffle(&mut results, ctx.random);
     let response = DeleteTopicsResponse::default()
         .with_throttle_time_ms(quota.throttle_time_ms())
         .with_responses(results);
     Ok(guard.save_in(quota.save_in(Decision::write(records, response))))
+}
+
+/// The records that delete the keys of these topics, as many as the batch holds. They count against no limit of Kafka,
+/// which accepts the request without them.
+fn key_deletions(image: &Image, resources: &[ConfigResource]) -> Vec<Record> {
+    let keys = resources.iter().flat_map(|resource| {
+        let entries = image.config(resource).into_iter().flat_map(|config| config.iter());
+        entries.map(move |(key, _)| (resource, key))
+    });
+    let mut bytes = 0;
+    let fitting_keys = keys.take_while(|(resource, key)| {
+        bytes += KEY_DELETION_OVERHEAD_BYTES_MAX + resource.name.len() + key.len();
+        bytes <= KEY_DELETION_BYTES_MAX
+    });
+    fitting_keys.map(|(resource, key)| config_record(resource, key, None)).collect()
 }
 
 fn check_deletion_enabled(ctx: &DecisionContext<'_>) -> Result<(), Refusal> {
@@ -222,7 +254,9 @@ mod tests {
     use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 
     use super::*;
-    use crate::records::Record;
+    use crate::records::TopicRecord;
+    use crate::records::batch::BatchBuilder;
+    use crate::rules::RECORDS_PER_DECISION_MAX;
     use crate::rules::test_cluster::{TestCluster, topic_id};
 
     fn topic_name(text: &str) -> TopicName {
@@ -266,6 +300,52 @@ mod tests {
         assert_delete_topics(&["a", "#b"], &["a#0", "b#0"], 2);
         assert_delete_topics(&["nosuch", "#nosuch", "a"], &["#100", "a#0", "nosuch#3"], 1);
         assert_delete_topics(&[], &[], 0);
+    }
+
+    #[test]
+    fn keys_are_deleted_after_their_topic() {
+        let [deleted, kept] = ["a", "b"].map(ConfigResource::topic);
+        let fixture = TestCluster::new()
+            .with_brokers(1)
+            .with_topic("a", &[&[1]])
+            .with_topic("b", &[&[1]])
+            .with_config(deleted.clone(), "retention.ms", "1000")
+            .with_config(deleted.clone(), "cleanup.policy", "compact")
+            .with_config(kept, "retention.ms", "1000");
+        let expected = [
+            RemoveTopicRecord { topic_id: topic_id("a") }.into(),
+            config_record(&deleted, "cleanup.policy", None),
+            config_record(&deleted, "retention.ms", None),
+        ];
+        // The deletion of b is refused.
+        for entries in [["a", "b", "b"], ["#a", "b", "#b"]] {
+            let decision = deletion_request(&entries).decide(&fixture.decision_context(6)).unwrap();
+            assert_eq!(decision.records, expected, "{entries:?}");
+        }
+    }
+
+    #[test]
+    fn largest_request_is_accepted_with_the_keys_that_fit() {
+        let keys = ["cleanup.policy", "retention.bytes", "retention.ms"];
+        for (name_length, key_count) in [(30, 30_000), (249, 24_909)] {
+            let names: Vec<_> = (0..RECORDS_PER_DECISION_MAX)
+                .map(|index| format!("{index:0name_length$}"))
+                .collect();
+            let mut fixture = TestCluster::new();
+            fixture.write_records(names.iter().zip(1_000..).flat_map(|(name, id)| {
+                let topic = TopicRecord { name: name.clone(), topic_id: Uuid::from_u128(id) };
+                let resource = ConfigResource::topic(name.as_str());
+                let configs = keys.map(|key| config_record(&resource, key, Some("1".to_owned())));
+                std::iter::once(Record::from(topic)).chain(configs)
+            }));
+            let names: Vec<_> = names.iter().map(String::as_str).collect();
+            let decision = deletion_request(&names).decide(&fixture.decision_context(6)).unwrap();
+            assert!(decision.response.responses.iter().all(|result| result.error_code == 0));
+            assert_eq!(decision.records.len(), names.len() + key_count);
+            let mut batch = BatchBuilder::new(0, 1, 0);
+            let version = fixture.image.features().metadata_version().unwrap();
+            decision.records.iter().for_each(|record| batch.push(record, version).unwrap());
+        }
     }
 
     #[test]

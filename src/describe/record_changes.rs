@@ -124,6 +124,12 @@ impl ChangeDescriber<'_, '_> {
             .previous_state
             .as_mut()
             .map(|previous_state| previous_state.replace_config(&resource, &config.name, value));
+        // The deletion of a topic includes that of its keys.
+        if kind == ConfigKind::Topic
+            && self.group_indexes.contains_key(&("topic.delete", resource.name.clone()))
+        {
+            return;
+        }
         self.end_groups_with_value(
             ["config.set", "config.unset"],
             &config_group_key(&resource, &config.name),

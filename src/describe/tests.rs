@@ -53,6 +53,33 @@ fn deleted_topic_keeps_its_name() {
 }
 
 #[test]
+fn deleted_keys_of_a_deleted_topic_are_no_change_of_their_own() {
+    let retention = |topic, value| config_record(ConfigKind::Topic, topic, "retention.ms", value);
+    let mut fixture =
+        TestCluster::new().with_brokers(1).with_topic("a", &[&[1]]).with_topic("b", &[&[1]]);
+    fixture.write_records([retention("a", Some("5")), retention("b", Some("6"))]);
+    let records = [
+        RemoveTopicRecord { topic_id: topic_id("a") }.into(),
+        retention("a", None),
+        retention("b", None),
+        TopicRecord { name: "a".to_owned(), topic_id: topic_id("new") }.into(),
+        retention("a", Some("7")),
+    ];
+    let names = ResourceNames::new(fixture.image.clone());
+    for mut state in [None, Some(PreviousState::new(&fixture.image))] {
+        let changes = describe_changes(0, &records, &names, state.as_mut());
+        let actions: Vec<_> = changes.iter().map(|change| (change.action, &*change.key)).collect();
+        assert_eq!(
+            actions,
+            [("topic.delete", "a"), ("config.unset", "topic:b"), ("topic.create", "a")]
+        );
+        let old_value = changes[0].before.get("retention.ms").and_then(Option::as_deref);
+        assert_eq!(old_value, state.map(|_| "5"));
+        assert_eq!(changes[2].values["retention.ms"].as_deref(), Some("7"));
+    }
+}
+
+#[test]
 fn partitions_are_reported_by_topic_and_reason() {
     let image =
         TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 2], &[2, 3], &[3, 1]]).image;

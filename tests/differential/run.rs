@@ -450,8 +450,12 @@ impl<'a> ClusterPair<'a> {
             _ => &self.yakt_side.image,
         };
         let mut nodes = Vec::new();
+        // YAKt also deletes the keys of a deleted topic (`api/delete_topics.rs`). The snapshots show that it deletes no others.
+        let deletes_topics = is_yakt && matches!(records.first(), Some(Record::RemoveTopic(_)));
         for record in records {
-            if is_self_registration(record) {
+            let is_key_deletion =
+                matches!(record, Record::Config(config) if config.value.is_none());
+            if is_self_registration(record) || (deletes_topics && is_key_deletion) {
                 continue;
             }
             let mut node = Node::from_record(record)?;

@@ -26,7 +26,13 @@ fn recorded_topic_and_config_requests_match_kafka() {
     for step in Step::read_steps("decisions/topics-and-configs.jsonl") {
         history.catch_up(&step);
         let (name, version) = (&step.name, step.version);
-        let outcome = decide(&step, &history.image);
+        let mut outcome = decide(&step, &history.image);
+        // YAKt also deletes the keys of a deleted topic (`api/delete_topics.rs`).
+        if step.api_key == DeleteTopicsRequest::KEY {
+            outcome.records.retain(
+                |record| !matches!(record, Record::Config(config) if config.value.is_none()),
+            );
+        }
         if name == DIFFERENT_RESPONSE {
             let (expected, actual) = (&outcome.recorded_response[0], &outcome.response[0]);
             assert!(expected.contains("error_code: -1"), "{expected}");
