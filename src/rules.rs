@@ -21,7 +21,8 @@
 //! | [`configs`] [`config_keys`] [`topic_names`] | configurations and valid names |
 //! | [`kafka_3_9`] | brokers of the oldest supported release, and their upgrade |
 //! | [`policy`] | rules for topics, and protection against deletion |
-//! | `stored_features` | where moves, policies and demotions keep their state, and how it is treated |
+//! | `stored_features` | where YAKt's own features keep their state, and how it is treated |
+//! | `undersized_topics` | the marks of internal topics that are to get more replicas |
 //! | [`caller`] [`authorize`] | the sender of a request, and its authorization |
 //! | [`acls`] [`derive_scram_keys`] [`delegation_tokens`] | stored security data |
 //! | [`health`] | the problems of the cluster, for every interface |
@@ -57,6 +58,7 @@ pub mod maintenance;
 pub mod moves;
 pub mod policy;
 pub(crate) mod stored_features;
+pub(crate) mod undersized_topics;
 pub mod reassignment;
 #[cfg(test)]
 pub(crate) mod test_cluster;

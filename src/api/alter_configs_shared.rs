@@ -13,7 +13,7 @@ use crate::rules::authorize::{self, AclOperation, RequestAuthorizer};
 use crate::rules::configs::alter::{self, ConfigChanges};
 use crate::rules::configs::{ConfigLayers, Overrides, overrides};
 use crate::rules::policy::guard::PolicyGuard;
-use crate::rules::{Decision, DecisionContext};
+use crate::rules::{Decision, DecisionContext, undersized_topics};
 
 /// The resource type of a node's loggers. Their levels are never stored.
 pub(super) const BROKER_LOGGER: i8 = 8;
@@ -180,8 +180,9 @@ fn alter_resource(
     let config_resource = ConfigResource { kind, name: resource.name().to_string() };
     let existing_configs = overrides(ctx.image, &config_resource);
     let changes = resource.requested_changes(kind, &existing_configs)?;
-    let records =
+    let mut records =
         alter::records(ctx, &config_resource, &existing_configs, &changes, layers, false)?;
     guard.check_configs(&config_resource, &existing_configs, &records, topics)?;
+    records.extend(undersized_topics::min_isr_choice_record(ctx.image, &config_resource, &changes));
     Ok(records)
 }

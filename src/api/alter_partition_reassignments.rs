@@ -4,7 +4,7 @@
 //! Each partition is processed separately: an invalid one gets an error, and the others move.
 //! `rules/reassignment.rs` computes the replicas at start and end.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::alter_partition_reassignments_request::{
@@ -28,6 +28,7 @@ use crate::rules::moves::other_tools::MoveConflicts;
 use crate::rules::policy::guard::PolicyGuard;
 use crate::rules::{
     Decision, DecisionContext, RECORDS_PER_DECISION_MAX, new_partitions, reassignment,
+    undersized_topics,
 };
 
 impl WriteRequest for AlterPartitionReassignmentsRequest {
@@ -51,6 +52,15 @@ impl WriteRequest for AlterPartitionReassignmentsRequest {
             .with_error_message(None)
             .with_responses(results);
         reassignments.records.extend(reassignments.conflicts.records());
+        // The replicas that a tool has chosen for an internal topic are final, even if they are the current ones.
+        let is_accepted = |topic: &&ReassignableTopicResponse| {
+            topic.partitions.iter().any(|partition| partition.error_code == 0)
+        };
+        let accepted_topics: BTreeSet<_> =
+            response.responses.iter().filter(is_accepted).map(|topic| &topic.name).collect();
+        for name in accepted_topics {
+            reassignments.records.extend(undersized_topics::removal_record(ctx.image, name));
+        }
         Ok(reassignments.policy_guard.save_in(Decision::write(reassignments.records, response)))
     }
 

@@ -30,14 +30,18 @@ pub fn auto_creation_request(topics: Vec<CreatableTopic>) -> (CreateTopicsReques
     (request, version)
 }
 
+/// Whether a YAKt node has made this request.
+pub(super) fn is_automatic(request: &CreateTopicsRequest) -> bool {
+    request.unknown_tagged_fields.contains_key(&TAG)
+}
+
 /// Refuses automatic creation until a broker has shown that it follows this log, and while a diverged broker
 /// is known.
 pub(super) fn check_creation_allowed(
     request: &CreateTopicsRequest,
     ctx: &DecisionContext<'_>,
 ) -> Result<(), Refusal> {
-    let is_automatic = request.unknown_tagged_fields.contains_key(&TAG);
-    if !is_automatic || ctx.soft_state.is_followed(ctx.image) {
+    if !is_automatic(request) || ctx.soft_state.is_followed(ctx.image) {
         return Ok(());
     }
     Err(Refusal::new(

@@ -22,7 +22,7 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicN
 use self::response_encoding::SharedDefaultsResponse;
 use super::{
     AnyResponse, WriteRequest, auto_topic_creation, check_element_count, check_record_count,
-    count_names, has_unique_name, message,
+    count_names, has_unique_name, internal_topics, message,
 };
 use crate::ids::{ApiKey, BrokerId, ConfigResource, METADATA_TOPIC, PartitionIndex, TopicId};
 use crate::image::Image;
@@ -96,8 +96,9 @@ fn create_topics(
 
     let mut new_topics = NewTopics::new(ctx, authorizer);
     let mut results = Vec::with_capacity(request.topics.len());
+    let is_automatic = auto_topic_creation::is_automatic(request);
     for topic in candidates {
-        let create_result = new_topics.create(topic);
+        let create_result = new_topics.create(topic, is_automatic);
         results.push(create_result.unwrap_or_else(|refusal| error_result(&topic.name, &refusal)));
         check_record_count(&new_topics.records)?;
     }
@@ -214,11 +215,18 @@ impl<'a> NewTopics<'a> {
         }
     }
 
-    /// Checks one topic and adds its records: topic, configurations, ELR, partitions.
-    fn create(&mut self, topic: &CreatableTopic) -> Result<CreatableTopicResult, Refusal> {
+    /// Checks one topic and adds its records: topic, configurations, ELR, partitions, and the mark of an undersized
+    /// internal topic.
+    fn create(
+        &mut self,
+        topic: &CreatableTopic,
+        is_automatic: bool,
+    ) -> Result<CreatableTopicResult, Refusal> {
         let name = topic.name.as_str();
         self.check_name(name)?;
-        let overrides = creation_configs(topic)?;
+        let mut overrides = creation_configs(topic)?;
+        let is_undersized =
+            is_automatic && internal_topics::take_mark_request(name, &mut overrides);
         let configs = self.config_records(name, &overrides)?;
         let topic_id = self.ctx.random.uuid();
         let start_index = self.records.len();
@@ -235,6 +243,11 @@ impl<'a> NewTopics<'a> {
                 return Err(refusal);
             }
         };
+        if is_undersized {
+            let mark =
+                internal_topics::first_mark(topic_id, partitions.replication_factor, &overrides);
+            self.records.extend(mark.to_record(self.ctx.image, name));
+        }
         if topic_names::has_collision_chars(name) {
             self.metric_topic_names.insert(name.replace('.', "_"));
         }

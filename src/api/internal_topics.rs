@@ -7,7 +7,8 @@
 //! `min.insync.replicas` protects it while some are down, or else as many as there are unfenced brokers. A topic
 //! with fewer replicas than intended is marked, and gets the others when more brokers register
 //! ([`complete`]). So a single-broker cluster works at once, and the first client of a starting cluster does
-//! not fix the replication factor.
+//! not fix the replication factor. A reassignment by a tool and `yakt replication-factor` remove the mark
+//! (`rules/undersized_topics.rs`).
 
 use std::collections::BTreeSet;
 
@@ -24,19 +25,22 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 
 use super::WriteRequest;
-use crate::ids::{ConfigKind, ConfigResource};
+use crate::ids::{ConfigKind, ConfigResource, TopicId};
 use crate::image::{BrokerRegistration, TopicView};
+use crate::records::Record;
+use crate::rules::configs::Overrides;
 use crate::rules::placement::Racks;
+use crate::rules::undersized_topics::{self, UndersizedMark};
 use crate::rules::{Decision, DecisionContext, ReadContext, new_partitions};
 use crate::settings::Settings;
 
 /// The replication factor of internal topics if none is configured: Kafka's default.
 const REPLICATION_FACTOR: i16 = 3;
 
-/// If this topic configuration is set to an empty value, the topic was created with too few replicas. Brokers
-/// never set it on such a topic, it has no effect, and operators can see it. `kafka-reassign-partitions
-/// --verify` removes it after a manual reassignment, whose replicas are then final.
-const MARKER_CONFIG: &str = "follower.replication.throttled.replicas";
+/// With this key and an empty value, a node's own CreateTopics request asks the leader to mark the topic. Nodes of all
+/// releases send and understand that. A leader of release 0.3.0 or earlier stores the value as its mark. A stored value
+/// means nothing here, because `kafka-reassign-partitions --throttle` writes the same one.
+const MARK_REQUEST_KEY: &str = "follower.replication.throttled.replicas";
 
 const MIN_ISR: &str = "min.insync.replicas";
 
@@ -122,7 +126,7 @@ pub(super) fn creatable_topic(topic: InternalTopic, view: &ReadContext<'_>) -> C
     let replication_factor = topic_settings.replication_factor.unwrap_or(available_brokers);
     let mut configs = internal_topic_configs(topic, &topic_settings, replication_factor);
     if topic_settings.replication_factor.is_none() && available_brokers < REPLICATION_FACTOR {
-        configs.push((MARKER_CONFIG, String::new()));
+        configs.push((MARK_REQUEST_KEY, String::new()));
     }
     let config = |(name, value): (&'static str, String)| {
         CreatableTopicConfig::default().with_name(name.into()).with_value(Some(value.into()))
@@ -163,6 +167,21 @@ fn internal_topic_configs(
     configs
 }
 
+/// Takes the request for a mark out of the configuration of a topic that a node creates. Returns whether there was one.
+pub(super) fn take_mark_request(name: &str, configs: &mut Overrides<'_>) -> bool {
+    InternalTopic::from_name(name).is_some() && configs.remove(MARK_REQUEST_KEY).is_some()
+}
+
+/// The mark of a topic that is created with these replicas and configurations.
+pub(super) fn first_mark(
+    topic_id: TopicId,
+    replication_factor: i16,
+    configs: &Overrides<'_>,
+) -> UndersizedMark {
+    let raises_min_isr = replication_factor == 1 && configs.get(MIN_ISR) == Some(&"1");
+    UndersizedMark { topic_id, replica_count: replication_factor as usize, raises_min_isr }
+}
+
 /// The next step to add missing replicas to a marked internal topic; `None` if nothing can be done now.
 /// Replicas are only added, so no broker deletes data.
 pub fn complete(ctx: &DecisionContext<'_>) -> Option<Decision<()>> {
@@ -172,30 +191,46 @@ pub fn complete(ctx: &DecisionContext<'_>) -> Option<Decision<()>> {
     if !ctx.soft_state.is_followed(ctx.image) || !ctx.image.brokers().any(can_replicate) {
         return None;
     }
-    InternalTopic::ALL.into_iter().find_map(|topic| {
-        let view = ctx.view.image.topic_by_name(topic.name())?;
-        let resource = ConfigResource::topic(topic.name());
-        let is_marked = ctx.image.config_value(&resource, MARKER_CONFIG) == Some("");
-        if !is_marked || view.partitions().any(|partition| partition.is_reassigning()) {
-            return None;
-        }
-        let topic_settings = InternalTopicSettings::new(topic, ctx.settings);
-        let factor = topic_settings.replication_factor.unwrap_or(REPLICATION_FACTOR);
-        let min_replicas = view.partitions().map(|partition| partition.replicas().len()).min()?;
-        if min_replicas >= factor as usize {
-            return Some(remove_undersized_marker(topic, &topic_settings, ctx));
-        }
-        let racks = new_partitions::unfenced_racks(ctx.image);
-        let available_brokers = racks.unfenced().min(factor as usize);
-        if available_brokers > min_replicas {
-            add_replicas(view, &racks, available_brokers, ctx)
-        } else {
-            None
-        }
-    })
+    InternalTopic::ALL.into_iter().find_map(|topic| next_step(topic, ctx))
 }
 
-/// Adds replicas up to `factor` with a reassignment. The placement also chooses new preferred leaders, so
+fn next_step(topic: InternalTopic, ctx: &DecisionContext<'_>) -> Option<Decision<()>> {
+    let name = topic.name();
+    let removal = undersized_topics::removal_record(ctx.image, name)?;
+    let Some(mark) = UndersizedMark::of(ctx.image, name) else {
+        return Some(Decision::write(vec![removal], ()));
+    };
+    let view = ctx.view.image.topic(mark.topic_id)?;
+    if view.partitions().any(|partition| partition.is_reassigning()) {
+        return None;
+    }
+    let topic_settings = InternalTopicSettings::new(topic, ctx.settings);
+    let factor = topic_settings.replication_factor.unwrap_or(REPLICATION_FACTOR);
+    if mark.replica_count >= factor as usize {
+        let min_isr = topic_settings.min_isr(factor);
+        let decision = mark.raises_min_isr.then(|| raise_min_isr(name, min_isr, ctx)).flatten();
+        return Some(with_mark_record(decision.unwrap_or_else(|| Decision::answer(())), removal));
+    }
+    let racks = new_partitions::unfenced_racks(ctx.image);
+    let replica_count = racks.unfenced().min(factor as usize);
+    if replica_count <= mark.replica_count {
+        return None;
+    }
+    let decision = add_replicas(view, &racks, replica_count, ctx)?;
+    let new_mark = UndersizedMark { replica_count, ..mark }.to_record(ctx.image, name)?;
+    Some(with_mark_record(decision, new_mark))
+}
+
+/// Replaces the change of the mark that the same request of an operator would make.
+fn with_mark_record(mut decision: Decision<()>, mark_record: Record) -> Decision<()> {
+    decision.records.retain(|record| {
+        !matches!(record, Record::Config(config) if undersized_topics::parse_key(&config.name).is_some())
+    });
+    decision.records.push(mark_record);
+    decision
+}
+
+/// Adds replicas up to `factor` with a reassignment, to all partitions or to none. The placement also chooses new preferred leaders, so
 /// that the coordinators are distributed over all brokers.
 fn add_replicas(
     topic: TopicView<'_>,
@@ -204,11 +239,7 @@ fn add_replicas(
     ctx: &DecisionContext<'_>,
 ) -> Option<Decision<()>> {
     let placement = racks.place(topic.partition_count(), factor as i16, ctx.random).ok()?;
-    let too_few_replicas = topic
-        .partitions()
-        .zip(placement)
-        .filter(|(partition, _)| partition.replicas().len() < factor);
-    let partitions = too_few_replicas.map(|(partition, placement)| {
+    let partitions = topic.partitions().zip(placement).map(|(partition, placement)| {
         ReassignablePartition::default()
             .with_partition_index(partition.index())
             .with_replicas(Some(keep_current_replicas(placement, &partition.replicas())))
@@ -219,8 +250,10 @@ fn add_replicas(
             .with_partitions(partitions.collect()),
     ];
     let request = AlterPartitionReassignmentsRequest::default().with_topics(topics);
-    let decision = request.decide(ctx).ok()?.map(drop);
-    (!decision.records.is_empty()).then_some(decision)
+    let decision = request.decide(ctx).ok()?;
+    let mut results = decision.response.responses.iter().flat_map(|topic| &topic.partitions);
+    let is_accepted = results.all(|partition| partition.error_code == 0);
+    is_accepted.then(|| decision.map(drop))
 }
 
 /// The placed brokers, with some replaced so that all current replicas are included; their number stays the
@@ -241,174 +274,30 @@ fn keep_current_replicas(placement: Vec<BrokerId>, current_replicas: &[BrokerId]
     replicas
 }
 
-/// All replicas exist: removes the mark, and sets min.insync.replicas as for a topic created with all
-/// replicas.
-fn remove_undersized_marker(
-    topic: InternalTopic,
-    topic_settings: &InternalTopicSettings,
+/// Sets `min.insync.replicas` if it is still 1. It may have changed under a controller that does not know the mark.
+fn raise_min_isr(
+    name: &'static str,
+    min_isr: i32,
     ctx: &DecisionContext<'_>,
-) -> Decision<()> {
-    const SET: i8 = 0;
-    const DELETE: i8 = 1;
-    let config = |name: &'static str, operation, value: Option<String>| {
-        AlterableConfig::default()
-            .with_name(name.into())
-            .with_config_operation(operation)
-            .with_value(value.map(StrBytes::from_string))
-    };
-    let resource = ConfigResource::topic(topic.name());
-    let is_min_isr_one = ctx.image.config_value(&resource, MIN_ISR) == Some("1");
-    let mut configs = vec![config(MARKER_CONFIG, DELETE, None)];
-    if is_min_isr_one {
-        let min_isr =
-            topic_settings.min_isr(topic_settings.replication_factor.unwrap_or(REPLICATION_FACTOR));
-        configs.push(config(MIN_ISR, SET, Some(min_isr.to_string())));
+) -> Option<Decision<()>> {
+    if ctx.image.config_value(&ConfigResource::topic(name), MIN_ISR) != Some("1") {
+        return None;
     }
+    Some(min_isr_request(name, min_isr).decide(ctx).ok()?.map(drop))
+}
+
+fn min_isr_request(name: &'static str, min_isr: i32) -> IncrementalAlterConfigsRequest {
+    const SET: i8 = 0;
+    let config = AlterableConfig::default()
+        .with_name(MIN_ISR.into())
+        .with_config_operation(SET)
+        .with_value(Some(StrBytes::from_string(min_isr.to_string())));
     let resource = AlterConfigsResource::default()
         .with_resource_type(ConfigKind::Topic as i8)
-        .with_resource_name(topic.name().into())
-        .with_configs(configs);
-    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
-    request.decide(ctx).map_or_else(|_| Decision::answer(()), |decision| decision.map(drop))
+        .with_resource_name(name.into())
+        .with_configs(vec![config]);
+    IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
 }
 
 #[cfg(test)]
-mod tests {
-    use kafka_protocol::messages::FindCoordinatorRequest;
-
-    use super::*;
-    use crate::api::testing::read_with_auto_creation;
-    use crate::rules::test_cluster::TestCluster;
-
-    /// A cluster of one broker in which a client has looked for a coordinator of this type.
-    fn cluster_with_undersized_topic(key_type: i8) -> TestCluster {
-        let mut fixture = TestCluster::new().with_brokers(1).clear_records();
-        let request = FindCoordinatorRequest::default()
-            .with_key_type(key_type)
-            .with_coordinator_keys(vec!["a".into()]);
-        read_with_auto_creation(&mut fixture, &request, 4);
-        fixture
-    }
-
-    fn run_completion_step(fixture: &mut TestCluster) -> Vec<String> {
-        fixture.take_records();
-        if let Some(decision) = complete(&fixture.decision_context(0)) {
-            fixture.apply_decision(decision);
-        }
-        fixture.take_records()
-    }
-
-    /// Completes all reassignments.
-    fn complete_reassignments(fixture: &mut TestCluster, name: &str) {
-        let topic = fixture.image.topic_by_name(name).expect("it is there");
-        let completion_records = topic.partitions().map(|partition| {
-            let mut record = partition.to_owned().to_record();
-            record.isr = record.replicas.clone();
-            (record.adding_replicas, record.removing_replicas) = (Vec::new(), Vec::new());
-            record
-        });
-        let completion_records: Vec<_> = completion_records.collect();
-        fixture.write_records(completion_records);
-    }
-
-    /// The number of partitions by number of replicas, the number of distinct preferred leaders, and the
-    /// value of this key.
-    fn topic_layout(
-        fixture: &TestCluster,
-        name: &str,
-        key: &str,
-    ) -> (Vec<usize>, usize, Option<String>) {
-        let topic = fixture.image.topic_by_name(name).expect("it is there");
-        let sizes: BTreeSet<usize> =
-            topic.partitions().map(|partition| partition.replicas().len()).collect();
-        let preferred_leaders: BTreeSet<_> =
-            topic.partitions().filter_map(|partition| partition.preferred_leader()).collect();
-        let value = fixture.image.config_value(&ConfigResource::topic(name), key);
-        (sizes.into_iter().collect(), preferred_leaders.len(), value.map(str::to_owned))
-    }
-
-    #[test]
-    fn undersized_topic_gains_replicas_as_brokers_join() {
-        let name = "__transaction_state";
-        let mut fixture = cluster_with_undersized_topic(1);
-        assert_eq!(topic_layout(&fixture, name, MIN_ISR), (vec![1], 1, Some("1".to_owned())));
-        assert_eq!(run_completion_step(&mut fixture), [""; 0], "there is nobody else");
-
-        fixture.add_broker(2, None);
-        let written_records = run_completion_step(&mut fixture);
-        assert_eq!(written_records.len(), 50);
-        assert!(
-            written_records.iter().all(|record| record.contains("adding=[2]")),
-            "{written_records:?}"
-        );
-        assert!(
-            !written_records
-                .iter()
-                .any(|record| record.contains("isr=") || record.contains("leader="))
-        );
-        assert_eq!(run_completion_step(&mut fixture), [""; 0], "it is under way");
-        complete_reassignments(&mut fixture, name);
-
-        fixture.add_broker(3, None);
-        fixture.add_broker(4, None);
-        assert_eq!(run_completion_step(&mut fixture).len(), 50);
-        complete_reassignments(&mut fixture, name);
-        assert_eq!(topic_layout(&fixture, name, MIN_ISR), (vec![3], 4, Some("1".to_owned())));
-
-        assert!(!run_completion_step(&mut fixture).is_empty());
-        assert_eq!(topic_layout(&fixture, name, MIN_ISR), (vec![3], 4, Some("2".to_owned())));
-        assert_eq!(topic_layout(&fixture, name, MARKER_CONFIG).2, None);
-        assert_eq!(run_completion_step(&mut fixture), [""; 0]);
-    }
-
-    /// With one replica, a single broker would acknowledge transactions that Kafka rejects.
-    #[test]
-    fn offline_brokers_do_not_lower_replication_settings() {
-        let name = "__transaction_state";
-        let mut fixture =
-            TestCluster::new().with_brokers(3).with_fenced_brokers(&[2, 3]).clear_records();
-        let request = FindCoordinatorRequest::default().with_key_type(1);
-        read_with_auto_creation(&mut fixture, &request.with_coordinator_keys(vec!["a".into()]), 4);
-        assert_eq!(topic_layout(&fixture, name, MIN_ISR), (vec![3], 1, Some("2".to_owned())));
-        assert_eq!(topic_layout(&fixture, name, MARKER_CONFIG).2, None);
-    }
-
-    #[test]
-    fn explicitly_chosen_replication_factor_is_not_raised() {
-        let mut fixture = cluster_with_undersized_topic(0);
-        fixture.add_broker(2, None);
-        fixture.settings.offsets_topic_replication_factor = Some(1);
-        assert_eq!(run_completion_step(&mut fixture).len(), 1, "only the mark goes");
-        fixture.settings.offsets_topic_replication_factor = None;
-        assert_eq!(run_completion_step(&mut fixture), [""; 0]);
-
-        // The topic as a broker or an operator creates it.
-        let mut fixture = TestCluster::new()
-            .with_brokers(3)
-            .with_topic("__consumer_offsets", &[&[1], &[2]])
-            .clear_records();
-        assert_eq!(run_completion_step(&mut fixture), [""; 0]);
-        let throttled_topic = ConfigResource::topic("__consumer_offsets");
-        let mut fixture = fixture.with_config(throttled_topic, MARKER_CONFIG, "0:1");
-        assert_eq!(run_completion_step(&mut fixture), [""; 0]);
-    }
-
-    #[test]
-    fn current_replicas_are_kept() {
-        #[track_caller]
-        fn assert_kept_replicas(placement: &[i32], current_replicas: &[i32], expected: &[i32]) {
-            use crate::rules::test_cluster::{broker_ids, raw_ids};
-            assert_eq!(
-                raw_ids(&keep_current_replicas(
-                    broker_ids(placement),
-                    &broker_ids(current_replicas)
-                )),
-                expected
-            );
-        }
-        assert_kept_replicas(&[2, 1, 3], &[1], &[2, 1, 3]);
-        assert_kept_replicas(&[2, 3, 4], &[1], &[2, 3, 1]);
-        assert_kept_replicas(&[2, 3, 4], &[1, 5], &[2, 1, 5]);
-        assert_kept_replicas(&[2, 3, 4], &[1, 3], &[2, 3, 1]);
-    }
-}
+mod tests;

@@ -14,6 +14,7 @@ use crate::rules::moves::summary::{MoveSummary, OperationKind};
 use crate::rules::moves::throttles::{FOLLOWER_LIST, LEADER_LIST, has_marked_entry};
 use crate::rules::policy::RULE_PREFIX;
 use crate::rules::stored_features::StoredFeature;
+use crate::rules::undersized_topics;
 use crate::text_normalization::list;
 
 /// The description of records that only change the place of the state.
@@ -53,6 +54,7 @@ impl ChangeGroup {
         match self.stored_feature {
             Some(StoredFeature::Moves) => Some(self.moves_text(author)),
             Some(StoredFeature::Policy) => Some(self.policy_text()),
+            Some(StoredFeature::UndersizedTopics) => Some(self.undersized_topics_text()),
             // Demotions have actions of their own.
             Some(StoredFeature::Demotions) => None,
             None => self.throttle_text(author),
@@ -72,6 +74,16 @@ impl ChangeGroup {
         let entries: Vec<_> = self.new_values.iter().map(entry).collect();
         let verb = if self.action == "config.set" { "set in" } else { "removed from" };
         format!("{verb} the topic policy: {}", entries.join(", "))
+    }
+
+    fn undersized_topics_text(&self) -> String {
+        let names = self.new_values.keys().filter_map(|key| undersized_topics::parse_key(key));
+        let names = names.collect::<Vec<_>>().join(", ");
+        if self.action == "config.set" {
+            format!("noted that replicas are added to {names} as brokers register")
+        } else {
+            format!("ended the adding of replicas to {names}")
+        }
     }
 
     /// The throttle lists of a topic, if they hold or held the controller's marks.

@@ -20,7 +20,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use super::config_keys::{self, ConfigKey, ConfigSynonym, TOPIC, TOPIC_3_9};
-use super::stored_features::StoredState;
+use super::stored_features::{StoredFeature, StoredState};
 use super::{ReadContext, kafka_3_9};
 use crate::ids::ConfigResource;
 use crate::image::Image;
@@ -54,7 +54,10 @@ pub fn overrides<'a>(image: &'a Image, resource: &ConfigResource) -> Overrides<'
     let mut values: Overrides<'a> =
         image.config(resource).into_iter().flat_map(|config| config.iter()).collect();
     if *resource == ConfigResource::cluster() {
-        values.extend(StoredState::of(image).entries(""));
+        let is_described = |(key, _): &(&str, &str)| {
+            StoredFeature::of_key(key).is_some_and(|feature| feature.row().is_described)
+        };
+        values.extend(StoredState::of(image).entries("").into_iter().filter(is_described));
     }
     values
 }

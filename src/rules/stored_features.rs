@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 
 use super::config_keys::POLICY_PREFIXES;
 use super::maintenance::demotions;
-use super::{ReadContext, moves, policy};
+use super::{ReadContext, moves, policy, undersized_topics};
 use crate::features::gate;
 use crate::ids::{BrokerId, ConfigResource, Offset};
 use crate::image::{ConfigurationImage, Image};
@@ -40,6 +40,8 @@ pub(crate) enum StoredFeature {
     Policy,
     /// Demoted brokers.
     Demotions,
+    /// Internal topics that are to get more replicas.
+    UndersizedTopics,
 }
 
 /// How the state of a feature is treated.
@@ -49,18 +51,21 @@ pub(crate) struct StoredFeatureRow {
     /// The commands that change it. Configuration requests cannot: they need only AlterConfigs, and Kafka requires more
     /// for what these keys do.
     pub(crate) commands: &'static str,
+    /// Whether controllers describe its keys among the defaults for all brokers, as they do for what an operator has requested.
+    pub(crate) is_described: bool,
     /// Whether `yakt restore --configs` brings it back. An operation belongs to the time of the backup.
     pub(crate) is_restored: bool,
     /// Whether `yakt hand-back` deletes it. Apache's controllers ignore it, and it would take effect again after a later
     /// migration to YAKt.
     pub(crate) ends_with_migration: bool,
-    /// Controllers that know all its keys list this feature in their registration. It is never finalized.
+    /// Controllers that it needs list this feature in their registration. It is never finalized.
     pub(crate) controller_feature: &'static str,
 }
 
 impl StoredFeature {
     /// All of them.
-    pub(crate) const ALL: [Self; 3] = [Self::Moves, Self::Policy, Self::Demotions];
+    pub(crate) const ALL: [Self; 4] =
+        [Self::Moves, Self::Policy, Self::Demotions, Self::UndersizedTopics];
 
     /// The table.
     pub(crate) fn row(self) -> StoredFeatureRow {
@@ -68,6 +73,7 @@ impl StoredFeature {
             Self::Moves => StoredFeatureRow {
                 has_key: |key| moves::intent::KEYS.contains(&key),
                 commands: "yakt decommission, yakt rebalance, yakt replication-factor or yakt moves",
+                is_described: true,
                 is_restored: false,
                 ends_with_migration: true,
                 // Its last keys came with the release that has demotions.
@@ -76,6 +82,7 @@ impl StoredFeature {
             Self::Policy => StoredFeatureRow {
                 has_key: |key| POLICY_PREFIXES.iter().any(|prefix| key.starts_with(prefix)),
                 commands: "yakt policy",
+                is_described: true,
                 is_restored: true,
                 ends_with_migration: false,
                 controller_feature: policy::SUPPORT_FEATURE,
@@ -83,9 +90,19 @@ impl StoredFeature {
             Self::Demotions => StoredFeatureRow {
                 has_key: |key| demotions::parse_key(key).is_some(),
                 commands: "yakt demote",
+                is_described: true,
                 is_restored: false,
                 ends_with_migration: true,
                 controller_feature: demotions::DEMOTION_FEATURE,
+            },
+            Self::UndersizedTopics => StoredFeatureRow {
+                has_key: |key| undersized_topics::parse_key(key).is_some(),
+                commands: "yakt replication-factor",
+                is_described: false,
+                is_restored: false,
+                ends_with_migration: true,
+                // A leader that does not know a mark leaves it to the next one, so no voter has to be upgraded first.
+                controller_feature: STORAGE_FEATURE,
             },
         }
     }

@@ -20,7 +20,7 @@ use crate::rules::moves::round::MoveRound;
 use crate::rules::moves::throttles;
 use crate::rules::policy::guard::PolicyGuard;
 use crate::rules::reassignment::target_replicas;
-use crate::rules::{Decision, DecisionContext};
+use crate::rules::{Decision, DecisionContext, undersized_topics};
 
 /// Most brokers that are decommissioned at one time. With these limits the stored values stay below the 32,767 bytes of a
 /// configuration.
@@ -208,11 +208,10 @@ impl MovesRequest {
                 ));
             }
             let names: BTreeSet<_> = topics.iter().collect();
-            records.extend(
-                names
-                    .into_iter()
-                    .filter_map(|name| throttles::unmark_internal_topic(ctx.image, name)),
-            );
+            for name in names {
+                records.extend(undersized_topics::removal_record(ctx.image, name));
+                records.extend(throttles::unmark_internal_topic(ctx.image, name));
+            }
         }
         if self.is_dry_run || self.is_read() {
             return Ok(Decision::answer(YaktResponse::Nothing));

@@ -14,6 +14,7 @@ use crate::ids::{BrokerId, ConfigResource, Uuid};
 use crate::records::{PartitionRecord, RemoveTopicRecord, TopicRecord};
 use crate::rules::configs::MIN_INSYNC_REPLICAS;
 use crate::rules::test_cluster::{TestCluster, broker_ids, topic_id};
+use crate::rules::undersized_topics::UndersizedMark;
 
 fn change_factor_action(factor: i16, allows_fewer_racks: bool) -> MovesAction {
     let topics = vec!["a".to_owned()];
@@ -311,7 +312,11 @@ fn restore_and_kafka_migration_drop_pending_replication_factor_change() {
 #[test]
 fn factor_request_stops_internal_topic_auto_expansion() {
     let name = "__consumer_offsets";
-    let cluster = TestCluster::new().with_brokers(2).with_topic(name, &[&[1, 2]]);
+    let mut cluster = TestCluster::new().with_brokers(2).with_topic(name, &[&[1]]);
+    let topic_id = cluster.image.topic_by_name(name).unwrap().id();
+    let mark = UndersizedMark { topic_id, replica_count: 1, raises_min_isr: false };
+    cluster.write_records(mark.to_record(&cluster.image, name));
+    // The empty list is the mark for a leader of an earlier release.
     let mut op = Operation::new(cluster.with_config(ConfigResource::topic(name), FOLLOWERS, ""));
     let topics = vec![name.to_owned()];
     op.send_request(
@@ -324,4 +329,5 @@ fn factor_request_stops_internal_topic_auto_expansion() {
         None,
     );
     assert_eq!((op.run_to_completion().state, op.move_configs()), (MoveState::Idle, vec![]));
+    assert_eq!(UndersizedMark::of(&op.cluster.image, name), None);
 }

@@ -25,6 +25,7 @@ use crate::rules::configs::alter::{self, ConfigChanges};
 use crate::rules::configs::{ConfigLayers, MIN_INSYNC_REPLICAS, overrides};
 use crate::rules::leader_eligibility::{LeaderEligibility, is_active, offline_replicas};
 use crate::rules::test_cluster::{TestCluster, broker_ids, raw_ids, topic_id};
+use crate::rules::undersized_topics::UndersizedMark;
 use crate::rules::{BrokerChangePlan, Decision, SoftStateChange, broker_changes, new_partitions};
 
 pub(super) const MB: u64 = 1_000_000;
@@ -311,12 +312,20 @@ fn throttles_of_the_operator_are_kept() {
 }
 
 #[test]
-fn internal_topic_marker_is_preserved() {
-    let cluster = TestCluster::new().with_brokers(2).with_topic("__consumer_offsets", &[&[1]]);
-    let cluster = cluster.with_config(ConfigResource::topic("__consumer_offsets"), FOLLOWERS, "");
+fn undersized_topic_is_throttled_and_keeps_its_mark() {
+    let name = "__consumer_offsets";
+    let cluster = TestCluster::new().with_brokers(2).with_topic(name, &[&[1]]);
+    let mut cluster = cluster.with_config(ConfigResource::topic(name), FOLLOWERS, "");
+    let topic_id = cluster.image.topic_by_name(name).unwrap().id();
+    let mark = UndersizedMark { topic_id, replica_count: 1, raises_min_isr: false };
+    cluster.write_records(mark.to_record(&cluster.image, name));
     let mut op = Operation::new(cluster).decommission(&[1]);
+    op.run_round();
+    let followers = op.cluster.image.config_value(&ConfigResource::topic(name), FOLLOWERS);
+    assert_eq!(followers, Some("0:2,0:2147483647"));
+    assert_eq!(UndersizedMark::of(&op.cluster.image, name), Some(mark));
     assert_eq!(op.run_until_done().state, MoveState::Empty);
-    assert_eq!(op.move_configs(), [format!("{FOLLOWERS}="), "yakt.decommission=1".to_owned()]);
+    assert_eq!(UndersizedMark::of(&op.cluster.image, name), Some(mark));
 }
 
 #[test]

@@ -150,16 +150,14 @@ fn throttled_brokers(entries: &Entries, index: PartitionIndex) -> impl Iterator<
     entries.range((index, i32::MIN)..=(index, i32::MAX)).map(|(_, broker)| *broker)
 }
 
-/// The entries of a list. `None` for `*`, which throttles everything already, and for the empty value that marks an
-/// internal topic with too few replicas (`api/internal_topics.rs`).
+/// The entries of a list. `None` for `*`, which throttles everything already.
 fn stored_entries(image: &Image, topic: &str, key: &str) -> Option<Entries> {
-    match image.config_value(&ConfigResource::topic(topic), key) {
-        Some("") if key == FOLLOWER_LIST && topic.starts_with("__") => None,
-        text => list(text.unwrap_or_default()).map(parse_entry).collect(),
-    }
+    let text = image.config_value(&ConfigResource::topic(topic), key);
+    list(text.unwrap_or_default()).map(parse_entry).collect()
 }
 
-/// The record that removes that mark from an internal topic, so that the controller does not add replicas by itself.
+/// The record that deletes an empty list of followers from an internal topic. A leader of release 0.3.0 or earlier takes
+/// that value for a mark, and adds replicas to the topic.
 pub fn unmark_internal_topic(image: &Image, topic: &str) -> Option<Record> {
     let resource = ConfigResource::topic(topic);
     let is_marked =

@@ -3,8 +3,10 @@
 use super::{RestorePlan, RestoreSelection};
 use crate::describe::diff_states;
 use crate::features::gate;
+use crate::ids::Uuid;
 use crate::ids::{BrokerId, ConfigResource};
 use crate::image::Image;
+use crate::records::TopicRecord;
 use crate::records::{ControllerFeature, RegisterControllerRecord};
 use crate::rules::RECORDS_PER_DECISION_MAX;
 use crate::rules::configs::alter::{self, ConfigChanges};
@@ -16,12 +18,16 @@ use crate::rules::stored_features::{
     OWN_RESOURCE, STORAGE_FEATURE, StoredFeature, StoredState, config_record, is_relocation,
 };
 use crate::rules::test_cluster::{NODE, TestCluster};
+use crate::rules::undersized_topics::UndersizedMark;
+
+const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
 /// A key of a feature, and the expected answers.
 struct Example {
     key: &'static str,
     value: &'static str,
     command: &'static str,
+    is_described: bool,
     is_restored: bool,
     outlasts_migration: bool,
     is_in_effect: fn(&TestCluster) -> bool,
@@ -33,6 +39,7 @@ fn example(feature: StoredFeature) -> Example {
             key: "yakt.decommission",
             value: "1",
             command: "yakt decommission",
+            is_described: true,
             is_restored: false,
             outlasts_migration: false,
             is_in_effect: |cluster| MoveIntent::of(&cluster.image).is_leaving(BrokerId(1)),
@@ -41,6 +48,7 @@ fn example(feature: StoredFeature) -> Example {
             key: "yakt.protected.a",
             value: "true",
             command: "yakt policy",
+            is_described: true,
             is_restored: true,
             outlasts_migration: true,
             is_in_effect: |cluster| TopicPolicy::of(&cluster.decision_context(0)).is_protected("a"),
@@ -49,9 +57,19 @@ fn example(feature: StoredFeature) -> Example {
             key: "yakt.demoted.1",
             value: "true",
             command: "yakt demote",
+            is_described: true,
             is_restored: false,
             outlasts_migration: false,
             is_in_effect: |cluster| Demotions::of(&cluster.image).is_demoted(BrokerId(1)),
+        },
+        StoredFeature::UndersizedTopics => Example {
+            key: "yakt.undersized.__consumer_offsets",
+            value: "AAAAAAAAAAAAAAAAAAAD6A,1,false",
+            command: "yakt replication-factor",
+            is_described: false,
+            is_restored: false,
+            outlasts_migration: false,
+            is_in_effect: |cluster| UndersizedMark::of(&cluster.image, OFFSETS_TOPIC).is_some(),
         },
     }
 }
@@ -73,6 +91,8 @@ fn register_voter(cluster: &mut TestCluster, id: BrokerId, names: &[&str]) {
 /// A cluster whose voter runs this release, or an older one.
 fn new_cluster(is_upgraded: bool) -> TestCluster {
     let mut cluster = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2]]);
+    let topic_id = Uuid::from_u128(1_000);
+    cluster.write_records([TopicRecord { name: OFFSETS_TOPIC.to_owned(), topic_id }]);
     register_voter(&mut cluster, NODE, if is_upgraded { &[STORAGE_FEATURE] } else { &[] });
     cluster
 }
@@ -115,7 +135,7 @@ fn for_each_row_and_place(check: impl Fn(Example, TestCluster)) {
 
 #[test]
 fn configuration_requests_read_the_state_and_cannot_change_it() {
-    for_each_row_and_place(|Example { key, value, command, .. }, cluster| {
+    for_each_row_and_place(|Example { key, value, command, is_described, .. }, cluster| {
         let ctx = cluster.decision_context(0);
         let alter = |resource: &ConfigResource, changes: ConfigChanges<'_>| {
             let old_config = overrides(&cluster.image, resource);
@@ -126,7 +146,13 @@ fn configuration_requests_read_the_state_and_cannot_change_it() {
             unnamed: Vec::new(),
         };
         let defaults = ConfigResource::cluster();
-        assert_eq!(overrides(&cluster.image, &defaults).get(key), Some(&value));
+        let is_listed = is_described || places(&cluster.image, key)[0].is_some();
+        assert_eq!(overrides(&cluster.image, &defaults).get(key), is_listed.then_some(&value));
+        if !is_listed {
+            let refusal = alter(&OWN_RESOURCE, named(None)).unwrap_err();
+            assert!(refusal.text.contains(&format!("altered: use {command}")), "{refusal}");
+            return;
+        }
         for (resource, value) in
             [(&defaults, None), (&defaults, Some("2")), (&*OWN_RESOURCE, Some("2"))]
         {
@@ -187,7 +213,7 @@ fn change_is_described_in_words_and_relocation_is_no_change() {
 #[test]
 fn voter_without_the_feature_is_named() {
     for feature in StoredFeature::ALL {
-        let mut cluster = new_cluster(true);
+        let mut cluster = new_cluster(false);
         cluster.settings.node_id = BrokerId(3001);
         assert_eq!(feature.outdated_voters(&cluster.decision_context(0)), Some(vec![NODE]));
         register_voter(&mut cluster, NODE, &[feature.row().controller_feature]);
