@@ -37,6 +37,7 @@ const TIME_AND_OFFSET_FIELDS: &[&str] = &[
     "last_fetch_timestamp",
     "last_caught_up_timestamp",
     "log_end_offset",
+    "fetch_offset",
     "high_watermark",
     "finalized_features_epoch",
 ];
