@@ -172,19 +172,13 @@ impl BrokerChangePlan {
     ) -> Self {
         let (broker, epoch) = (record.broker_id, record.broker_epoch);
         let tracks_shutdowns = ctx.image.features().elr_enabled() || ctx.settings.compares_logs();
-        let has_only_new_dirs = ctx.settings.compares_logs()
-            && ctx.image.broker(broker).is_some_and(|previous| {
-                !previous.log_dirs.is_empty()
-                    && !previous.log_dirs.iter().any(|id| record.log_dirs.contains(id))
-            });
+        let previous = ctx.image.broker(broker).filter(|_| ctx.settings.compares_logs());
+        let directories = previous
+            .map_or_else(Vec::new, |it| replaced_directories(&it.log_dirs, &record.log_dirs));
         let is_unclean = tracks_shutdowns && !is_clean;
         let kind = if is_unclean { PlanKind::UncleanRestart } else { PlanKind::Fence };
         let mut plan = Self::new(broker, kind, record);
-        if has_only_new_dirs {
-            // Replicas with the id of a former directory are offline until the broker assigns them again. Those without an
-            // id would count as online.
-            plan.directories = vec![directory::UNASSIGNED, directory::MIGRATING];
-        }
+        plan.directories = directories;
         plan.live.push(SoftStateChange::Registered { broker, epoch });
         plan
     }
@@ -309,6 +303,22 @@ impl BrokerChangePlan {
         }
         PlanSlice { records, live: soft_state_changes, next: None }
     }
+}
+
+/// The directory ids that show a replica to be new after this change of a broker's directories. A replica with the id of a
+/// former directory is offline until the broker assigns it again, and is marked then (`is_directory_replaced`).
+fn replaced_directories(previous_dirs: &[Uuid], dirs: &[Uuid]) -> Vec<Uuid> {
+    let kept_count = previous_dirs.iter().filter(|id| dirs.contains(id)).count();
+    if kept_count == previous_dirs.len() {
+        return Vec::new();
+    }
+    // A process that waits for the session of its predecessor already assigns its replicas, with that one's epoch.
+    let mut ids: Vec<Uuid> =
+        dirs.iter().copied().filter(|id| !previous_dirs.contains(id)).collect();
+    if kept_count == 0 {
+        ids.extend([directory::UNASSIGNED, directory::MIGRATING]);
+    }
+    ids
 }
 
 impl PlanKind {

@@ -99,6 +99,14 @@ impl Outage {
             record,
             is_clean,
         ));
+        self.assign_directory(id, dir);
+        self.unfence(id);
+        self.set_replica(id, replica);
+    }
+
+    /// The broker assigns its replica to this directory, in the epoch that is registered.
+    pub(super) fn assign_directory(&mut self, id: i32, dir: Uuid) {
+        let epoch = self.cluster.image.broker(BrokerId(id)).unwrap().epoch;
         let topic = TopicData::default()
             .with_topic_id(topic_id("a"))
             .with_partitions(vec![PartitionData::default()]);
@@ -107,8 +115,6 @@ impl Outage {
             .with_broker_epoch(epoch)
             .with_directories(vec![DirectoryData::default().with_id(dir).with_topics(vec![topic])]);
         assert_eq!(self.cluster.send_request(&request, 0).error_code, 0);
-        self.unfence(id);
-        self.set_replica(id, replica);
     }
 
     pub(super) fn start(&mut self, id: i32, replica: Replica) {

@@ -296,6 +296,23 @@ fn new_disk_does_not_wait_for_a_stale_replica_beside_a_recent_one() {
 }
 
 #[test]
+fn new_disk_is_marked_if_its_replica_is_assigned_before_the_registration() {
+    for is_fenced in [true, false] {
+        with_partition(&[1, 2], |mut outage| {
+            outage.fence(2);
+            if is_fenced {
+                outage.kill(1);
+            }
+            outage.assign_directory(1, directory_id(11));
+            outage.start_with_new_disk(1);
+            assert_eq!(outage.leader_after(60 * MINUTE_MS), None);
+            outage.start(2, FULL);
+            assert_eq!(outage.leader(), Some(2));
+        });
+    }
+}
+
+#[test]
 fn replica_without_a_directory_id_is_marked_at_the_registration() {
     with_partition(&[1, 2, 3], |mut outage| {
         let mut record = outage.view().to_owned().to_record();

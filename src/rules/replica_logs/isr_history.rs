@@ -33,14 +33,14 @@ struct PartitionHistory {
     leader_epoch: Epoch,
     /// The number of records so far that have raised the leader epoch.
     epoch_count: Epoch,
-    replicas: Vec<(BrokerId, SyncState)>,
+    replicas: Vec<(BrokerId, IsrMembership)>,
     leader_loss: Option<Moment>,
     /// The last change of the replicas that can lead without an unclean election.
     last_isr_change: Option<Stamp>,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum SyncState {
+enum IsrMembership {
     /// No record so far has an ISR.
     Unknown,
     InSync,
@@ -76,9 +76,9 @@ impl IsrHistory {
         let initial_state = |id: BrokerId| match image.broker(id) {
             Some(broker) if broker.fenced && broker.stamp.offset < start_offset => {
                 let moment = Moment { stamp: broker.stamp, active_ms: 0, epoch_count: 0 };
-                SyncState::LeftAtOrBefore(moment)
+                IsrMembership::LeftAtOrBefore(moment)
             }
-            _ => SyncState::Unknown,
+            _ => IsrMembership::Unknown,
         };
         let partitions = offline_partitions.take(image.counts().leaderless).map(|view| {
             let history = PartitionHistory {
@@ -145,16 +145,16 @@ impl IsrHistory {
         match history.state(broker) {
             // Without ELR the last leader stays in the ISR.
             _ if partition.isr.contains(&broker) => LastSync::default(),
-            None | Some(SyncState::InSync) => LastSync::default(),
-            Some(SyncState::Left(moment)) => {
+            None | Some(IsrMembership::InSync) => LastSync::default(),
+            Some(IsrMembership::Left(moment)) => {
                 let epoch = history.leader_epoch - (history.epoch_count - moment.epoch_count);
                 LastSync { epoch: Some(epoch), ..left(moment) }
             }
-            Some(SyncState::LeftAtOrBefore(moment)) => left(moment),
-            Some(SyncState::Unknown) => {
+            Some(IsrMembership::LeftAtOrBefore(moment)) => left(moment),
+            Some(IsrMembership::Unknown) => {
                 LastSync { ms_before_outage: outage_ms, ..LastSync::default() }
             }
-            Some(SyncState::Never) => {
+            Some(IsrMembership::Never) => {
                 LastSync { ms_before_outage: i64::MAX, ..LastSync::default() }
             }
         }
@@ -196,7 +196,7 @@ impl IsrHistory {
                 let Some(history) = self.partitions.get_mut(&key) else { return false };
                 for (replica, state) in &mut history.replicas {
                     let is_in_sync = created.isr.contains(replica);
-                    *state = if is_in_sync { SyncState::InSync } else { SyncState::Never };
+                    *state = if is_in_sync { IsrMembership::InSync } else { IsrMembership::Never };
                 }
             }
             Record::PartitionChange(change) => {
@@ -220,7 +220,7 @@ impl IsrHistory {
 }
 
 impl PartitionHistory {
-    fn state(&self, broker: BrokerId) -> Option<SyncState> {
+    fn state(&self, broker: BrokerId) -> Option<IsrMembership> {
         self.replicas.iter().find(|(replica, _)| *replica == broker).map(|(_, state)| *state)
     }
 
@@ -229,12 +229,12 @@ impl PartitionHistory {
         for (replica, state) in &mut self.replicas {
             let is_listed = |list: &Option<Vec<BrokerId>>| Some(list.as_ref()?.contains(replica));
             *state = match (*state, is_listed(&change.isr)) {
-                (_, Some(true)) => SyncState::InSync,
-                (SyncState::InSync, Some(false)) => SyncState::Left(moment),
-                (SyncState::Unknown, _) if is_listed(&change.adding_replicas) == Some(true) => {
-                    SyncState::Never
+                (_, Some(true)) => IsrMembership::InSync,
+                (IsrMembership::InSync, Some(false)) => IsrMembership::Left(moment),
+                (IsrMembership::Unknown, _) if is_listed(&change.adding_replicas) == Some(true) => {
+                    IsrMembership::Never
                 }
-                (SyncState::Unknown, Some(false)) => SyncState::LeftAtOrBefore(moment),
+                (IsrMembership::Unknown, Some(false)) => IsrMembership::LeftAtOrBefore(moment),
                 (state, _) => state,
             };
         }
