@@ -42,7 +42,8 @@ impl WriteRequest for ElectLeadersRequest {
                 .collect::<Result<_, _>>()?,
             None => elections.elect_all_partitions()?,
         };
-        if elections.election_type == Election::Unclean && elections.eligibility.has_limited_wait()
+        if elections.election_type == Election::Unclean
+            && elections.eligibility.remaining_wait_ms().is_some()
         {
             return Err(logs_are_awaited());
         }

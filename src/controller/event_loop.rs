@@ -167,14 +167,11 @@ impl ControllerLoop {
                     self.controller.set_replica_logs(logs, self.clock.ticks());
                 }
                 () = timer => {
-                    let has_slices = self.controller.busy();
                     self.process_heartbeats();
                     self.step(ControllerEvent::Tick);
-                    if has_slices {
-                        // tokio polls sockets only when a worker is idle. Yielding between two slices lets
-                        // other requests in.
-                        tokio::task::yield_now().await;
-                    }
+                    // tokio polls sockets only when a worker is idle. Yielding between two slices of a long task lets
+                    // other requests and the answers of brokers in.
+                    tokio::task::yield_now().await;
                 }
                 1.. = self.broker_fetches.recv_many(&mut fetches, FETCHES_MAX) => {
                     self.step(ControllerEvent::Fetches(std::mem::take(&mut fetches)));

@@ -17,8 +17,10 @@ const INTERNAL_TOPICS_INTERVAL_MS: i64 = 5_000;
 /// How often the partitions of demoted and returning brokers are checked, while there are such brokers.
 const DEMOTIONS_INTERVAL_MS: i64 = 500;
 
-/// How often partitions without a leader are checked while one of them waits for a replica until a time limit.
-const LIMITED_WAIT_INTERVAL_MS: i64 = 500;
+/// Partitions without a leader are checked when the wait of an election ends, but with a pause within these limits. The
+/// waits of many partitions end at nearly the same time, and a wait can have no limit.
+const WAIT_CHECK_MS_MIN: i64 = 200;
+const WAIT_CHECK_MS_MAX: i64 = 60_000;
 
 /// How soon the election of preferred leaders runs again if it has postponed one (`rules/catch_up_wait.rs`).
 const POSTPONED_ELECTIONS_INTERVAL_MS: i64 = 2_000;
@@ -140,9 +142,10 @@ impl TaskSchedule {
         self.should_repeat_leaderless_election |= *cursor != PartitionCursor::default();
     }
 
-    /// Notes that an election waits for a replica until a time limit.
-    pub(super) fn note_limited_wait(&mut self, now: Ticks) {
-        self.next_wait_check = Some(now.plus_ms(LIMITED_WAIT_INTERVAL_MS));
+    /// Notes that an election waits for a replica for at most this time.
+    pub(super) fn note_limited_wait(&mut self, remaining_ms: i64, now: Ticks) {
+        let due_at = now.plus_ms(remaining_ms.clamp(WAIT_CHECK_MS_MIN, WAIT_CHECK_MS_MAX));
+        self.next_wait_check = Some(self.next_wait_check.map_or(due_at, |it| it.min(due_at)));
     }
 
     /// The task that a step runs at its end if it unfenced a broker, so that all elections are in one batch,

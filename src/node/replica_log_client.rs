@@ -1,6 +1,6 @@
 //! Asks a stock broker for the offsets and epochs of logs whose partitions have no leader.
 //!
-//! ListOffsets with the debugging replica id gives the end of a log, but with the epoch of the partition. The epochs come
+//! ListOffsets with the debugging replica id gives both ends of a log, but not the epoch of its last record. The epochs come
 //! from Fetch requests, which `rules/replica_logs/log_search.rs` chooses. No response contains records.
 
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use crate::api::message_schemas::{FETCH_RESPONSE, LIST_OFFSETS_RESPONSE};
 use crate::client::broker_client::BrokerConnector;
 use crate::client::broker_requests::{check_identity, send_checked};
 use crate::client::kafka_client::KafkaClient;
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, Epoch};
 use crate::image::{BrokerRegistration, Image};
 use crate::rules::replica_logs::log_search::{DivergingEpoch, LogSearch};
 use crate::rules::replica_logs::{LogQuery, QueryFailure, QueryResult};
@@ -26,8 +26,6 @@ const FETCH_VERSION: i16 = 13;
 const DEBUGGING_REPLICA_ID: BrokerId = BrokerId(-2);
 const LATEST_TIMESTAMP: i64 = -1;
 const EARLIEST_TIMESTAMP: i64 = -2;
-/// Most partitions in one request.
-const PARTITIONS_PER_REQUEST_MAX: usize = 5_000;
 
 /// The search in one log, or the reason why it has ended without a result.
 type Search = (LogQuery, Result<LogSearch, QueryFailure>);
@@ -39,16 +37,13 @@ pub(super) async fn query_logs(
     broker: &BrokerRegistration,
     queries: &[LogQuery],
 ) -> Vec<QueryResult> {
-    let mut results = Vec::with_capacity(queries.len());
-    let failure = match connect(connector, broker).await {
-        Err(failure) => failure,
-        Ok(mut client) => match query_in_parts(&mut client, image, queries, &mut results).await {
-            Ok(()) => return results,
-            Err(error) => QueryFailure::failed(format!("{error:#}")),
-        },
+    let results = match connect(connector, broker).await {
+        Err(failure) => Err(failure),
+        Ok(mut client) => search_logs(&mut client, image, queries)
+            .await
+            .map_err(|error| QueryFailure::failed(format!("{error:#}"))),
     };
-    results.resize(queries.len(), Err(failure));
-    results
+    results.unwrap_or_else(|failure| vec![Err(failure); queries.len()])
 }
 
 async fn connect(
@@ -70,35 +65,29 @@ async fn connect(
     }
 }
 
-async fn query_in_parts(
+async fn search_logs(
     client: &mut KafkaClient,
     image: &Image,
     queries: &[LogQuery],
-    results: &mut Vec<QueryResult>,
-) -> Result<()> {
-    for part in queries.chunks(PARTITIONS_PER_REQUEST_MAX) {
-        let ends = list_offsets(client, image, part, LATEST_TIMESTAMP).await?;
-        let begin = |(query, end): (&LogQuery, Result<i64, _>)| {
-            (*query, end.map(|end| LogSearch::new(query, end)))
-        };
-        let mut searches: Vec<Search> = part.iter().zip(ends).map(begin).collect();
-        while fetch_epochs(client, &mut searches).await? {}
-        list_start_offsets(client, image, &mut searches).await?;
-        results.extend(searches.into_iter().map(|(_, search)| search.map(LogSearch::into_log)));
+) -> Result<Vec<QueryResult>> {
+    let starts = list_offsets(client, image, queries, EARLIEST_TIMESTAMP).await?;
+    let ends = list_offsets(client, image, queries, LATEST_TIMESTAMP).await?;
+    let mut searches: Vec<Search> = Vec::with_capacity(queries.len());
+    for ((query, start), end) in queries.iter().zip(starts).zip(ends) {
+        let search = start.and_then(|start| Ok(LogSearch::new(query, start, end?.0)));
+        searches.push((*query, search));
     }
-    Ok(())
+    while fetch_epochs(client, &mut searches).await? {}
+    Ok(searches.into_iter().map(|(_, search)| search.map(LogSearch::into_log)).collect())
 }
 
-/// The offset of each query at this special timestamp.
+/// The offset of each query at this special timestamp, with its leader epoch.
 async fn list_offsets(
     client: &mut KafkaClient,
     image: &Image,
     queries: &[LogQuery],
     timestamp: i64,
-) -> Result<Vec<Result<i64, QueryFailure>>> {
-    if queries.is_empty() {
-        return Ok(Vec::new());
-    }
+) -> Result<Vec<Result<(i64, Option<Epoch>), QueryFailure>>> {
     let name = |query: &LogQuery| image.topic(query.topic_id).map_or("", |topic| topic.name());
     let topics = queries.chunk_by(|a, b| a.topic_id == b.topic_id).map(|queries| {
         let partitions = queries.iter().map(|query| {
@@ -119,12 +108,13 @@ async fn list_offsets(
     let mut results = BTreeMap::new();
     for topic in &response.topics {
         for it in &topic.partitions {
-            let result = (ResponseError::try_from_code(it.error_code), it.offset);
+            let result =
+                (ResponseError::try_from_code(it.error_code), (it.offset, it.leader_epoch));
             results.insert((topic.name.as_str(), it.partition_index), result);
         }
     }
     let offset = |query: &LogQuery| match results.get(&(name(query), query.index)).copied() {
-        Some((None, offset @ 0..)) => Ok(offset),
+        Some((None, (offset @ 0.., epoch))) => Ok((offset, (epoch >= 0).then_some(epoch))),
         Some((Some(error), _)) => Err(partition_error(error)),
         Some((None, _)) | None => Err(incomplete_response()),
     };
@@ -174,39 +164,13 @@ async fn fetch_epochs(client: &mut KafkaClient, searches: &mut [Search]) -> Resu
             Some((Some(error), _)) => Err(partition_error(error)),
             Some((None, _)) | None => Err(incomplete_response()),
         };
-        continue_search(search, result, LogSearch::note_response);
+        match (search.as_mut(), result) {
+            (Ok(search), Ok(response)) => search.note_response(response),
+            (_, Err(failure)) => *search = Err(failure),
+            (Err(_), Ok(_)) => {}
+        }
     }
     Ok(true)
-}
-
-async fn list_start_offsets(
-    client: &mut KafkaClient,
-    image: &Image,
-    searches: &mut [Search],
-) -> Result<()> {
-    let (queries, searches): (Vec<LogQuery>, Vec<_>) = searches
-        .iter_mut()
-        .filter(|(_, search)| search.as_ref().is_ok_and(LogSearch::needs_start_offset))
-        .map(|(query, search)| (*query, search))
-        .unzip();
-    let starts = list_offsets(client, image, &queries, EARLIEST_TIMESTAMP).await?;
-    for (search, start) in searches.into_iter().zip(starts) {
-        continue_search(search, start, LogSearch::note_start_offset);
-    }
-    Ok(())
-}
-
-/// Passes a response to the search, or ends it with the failure.
-fn continue_search<T>(
-    search: &mut Result<LogSearch, QueryFailure>,
-    response: Result<T, QueryFailure>,
-    note: fn(&mut LogSearch, T),
-) {
-    match (search.as_mut(), response) {
-        (Ok(search), Ok(value)) => note(search, value),
-        (Ok(_), Err(failure)) => *search = Err(failure),
-        (Err(_), _) => {}
-    }
 }
 
 fn partition_error(error: ResponseError) -> QueryFailure {

@@ -1,7 +1,7 @@
 //! Keeps the active controller informed about the logs of partitions without a leader (`rules/replica_logs.rs`). It sends
 //! no request while all partitions have leaders. Each broker is asked on its own, so a silent one delays no other.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +24,10 @@ use crate::settings::Settings;
 use crate::sockets::open_files::OpenFileBudget;
 use crate::time_and_random::Clock;
 
+/// Most partitions in one request.
+const PARTITIONS_PER_REQUEST_MAX: usize = 5_000;
+/// Most connections to one broker. A query takes many round trips, and the elections wait only for a limited time.
+const CONNECTIONS_PER_BROKER_MAX: usize = 8;
 /// The shortest pause between two searches for due queries.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 /// The same for searches of the metadata log.
@@ -70,7 +74,7 @@ impl ReplicaLogQueries {
 
     async fn query_brokers(&self) {
         let connections_max = OpenFileBudget::of_process().broker_requests;
-        let mut busy_brokers = BTreeSet::new();
+        let mut connection_counts: BTreeMap<BrokerId, usize> = BTreeMap::new();
         let mut attempts = FuturesUnordered::new();
         loop {
             let began = Instant::now();
@@ -79,8 +83,17 @@ impl ReplicaLogQueries {
                 let logs = Arc::clone(&self.logs.borrow());
                 let search = spawn_blocking(move || logs.due_queries(&image, now));
                 for (broker, queries) in search.await.unwrap_or_default() {
-                    if busy_brokers.len() < connections_max && busy_brokers.insert(broker) {
-                        attempts.push(self.query_broker(state.image.clone(), broker, queries));
+                    let count = connection_counts.entry(broker).or_default();
+                    // The queries that are on their way are still due.
+                    let free_count = if *count > 0 { 0 } else { connections_max - attempts.len() };
+                    let parts = queries.chunks(PARTITIONS_PER_REQUEST_MAX);
+                    for part in parts.take(free_count.min(CONNECTIONS_PER_BROKER_MAX)) {
+                        *count += 1;
+                        attempts.push(self.query_broker(
+                            state.image.clone(),
+                            broker,
+                            part.to_vec(),
+                        ));
                     }
                 }
             } else if !self.logs.borrow().is_empty() {
@@ -88,9 +101,10 @@ impl ReplicaLogQueries {
             }
             let next_search = Instant::now() + SEARCH_INTERVAL.max(began.elapsed() * PAUSE_FACTOR);
             while let Ok(Some(result)) = timeout_at(next_search, attempts.next()).await {
-                busy_brokers.remove(&result.1);
+                connection_counts.entry(result.1).and_modify(|count| *count -= 1);
                 self.store(result).await;
             }
+            connection_counts.retain(|_, count| *count > 0);
             tokio::time::sleep_until(next_search).await;
         }
     }

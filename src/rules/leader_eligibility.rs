@@ -28,8 +28,8 @@ pub struct LeaderEligibility<'a> {
     /// Whether an ElectLeaders request asks for the elections.
     is_requested: bool,
     compares_logs: bool,
-    /// Whether one of the elections so far waits until a time limit.
-    has_limited_wait: Cell<bool>,
+    /// The shortest remaining time of the elections so far that wait until a time limit.
+    remaining_wait_ms: Cell<Option<i64>>,
     /// Whether brokers and directories that wait for their removal from ISRs can still lead.
     should_ignore_plans: bool,
     /// The configuration layers below the topics, read when a first partition needs them.
@@ -61,7 +61,7 @@ impl<'a> LeaderEligibility<'a> {
             chosen_broker: None,
             is_requested: false,
             compares_logs: ctx.settings.compares_logs(),
-            has_limited_wait: Cell::new(false),
+            remaining_wait_ms: Cell::new(None),
             should_ignore_plans: false,
             config_layers: OnceCell::new(),
             last_topic: Cell::new(None),
@@ -105,9 +105,9 @@ impl<'a> LeaderEligibility<'a> {
         self
     }
 
-    /// Whether one of the elections so far waits for replicas until a time limit, so that it must be decided again.
-    pub(crate) fn has_limited_wait(&self) -> bool {
-        self.has_limited_wait.get()
+    /// After how long the first of the elections so far ends its wait for replicas, so that it must be decided again.
+    pub(crate) fn remaining_wait_ms(&self) -> Option<i64> {
+        self.remaining_wait_ms.get()
     }
 
     /// The record for a change of a partition of this topic, or `None` if nothing changes. `edit` sets the
@@ -133,7 +133,10 @@ impl<'a> LeaderEligibility<'a> {
             }
             match Candidates::of(self.ctx, self, target).elect(kafkas_choice, unclean) {
                 ElectionOutcome::Leader(broker) => return Some(broker),
-                ElectionOutcome::LimitedWait(_) => self.has_limited_wait.set(true),
+                ElectionOutcome::LimitedWait(wait) => {
+                    let shortest_ms = self.remaining_wait_ms.get().unwrap_or(i64::MAX);
+                    self.remaining_wait_ms.set(Some(shortest_ms.min(wait.remaining_ms)));
+                }
                 ElectionOutcome::UnlimitedWait(_) => {}
             }
             None

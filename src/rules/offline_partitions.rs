@@ -2,11 +2,11 @@
 //!
 //! Kafka elects the last leader when it returns, even with an empty disk, and in an unclean election the first running
 //! replica. All other replicas then truncate their logs to the leader's. Kafka's choice is the default here too. Another
-//! replica leads only if its log [provably is better](Candidate::can_replace), and the election waits only for such logs:
+//! replica leads only if its log [is provably better](Candidates::can_replace), and the election waits only for such logs:
 //!
 //! | the election waits for | until |
 //! |---|---|
-//! | the answers of running replicas | [`ANSWER_WAIT_MS`] after Kafka would elect |
+//! | the answers of running replicas | 25 seconds after Kafka would elect |
 //! | a replica that may have records which the last leader had not flushed | `yakt.log.comparison.wait.ms` |
 //! | a replica that may have records, if Kafka's choice has lost its directory | it answers, or an operator elects |
 //!
@@ -17,6 +17,7 @@
 mod candidates;
 pub(crate) mod election_plan;
 mod possible_loss;
+mod waits;
 
 use std::cmp::Reverse;
 
@@ -24,17 +25,14 @@ use kafka_protocol::error::ResponseError;
 
 use self::candidates::Candidate;
 pub(super) use self::candidates::Candidates;
+use self::waits::LimitedWait;
 use super::leader_eligibility::is_online;
-use super::replica_logs::{ANSWER_WAIT_MS, ReplicaLog};
+use super::replica_logs::ReplicaLog;
+use super::replica_logs::isr_history::LastSync;
 use super::{DecisionContext, ReadContext};
 use crate::ids::{BrokerId, Uuid, directory};
 use crate::image::{Partition, PartitionView};
 use crate::refusal::Refusal;
-
-/// An unclean election, and a new controller, wait this long for answers. A query takes up to 20 round trips.
-const SHORT_ANSWER_WAIT_MS: i64 = 10_000;
-/// A broker that loses power keeps the records that are older than this. Linux flushes them after 35 seconds.
-const UNFLUSHED_MS_MAX: i64 = 60_000;
 
 /// Who allows an election that can lose records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,8 +48,7 @@ pub(super) enum UncleanElection {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum ElectionOutcome {
     Leader(BrokerId),
-    /// It waits for these replicas until a time limit, so it must be decided again.
-    LimitedWait(Vec<BrokerId>),
+    LimitedWait(LimitedWait),
     /// It waits for these replicas, or for an operator.
     UnlimitedWait(Vec<BrokerId>),
 }
@@ -63,7 +60,13 @@ impl Candidates<'_> {
         kafkas_choice: Option<BrokerId>,
         unclean: UncleanElection,
     ) -> ElectionOutcome {
-        let Some(choice) = kafkas_choice.and_then(|broker| self.find(broker)) else {
+        // Kafka would have elected a last leader that has run, whatever has happened during the wait.
+        let earlier_choice = || {
+            let has_run = |it: &&Candidate<'_>| it.is_running || it.log.is_some();
+            self.last_leader().filter(has_run).filter(|_| !self.iter().any(|it| it.is_complete))
+        };
+        let Some(choice) = kafkas_choice.and_then(|id| self.find(id)).or_else(earlier_choice)
+        else {
             return self.elect_without_kafkas_choice();
         };
         let best = self.best_replica(choice, unclean);
@@ -72,14 +75,12 @@ impl Candidates<'_> {
             UncleanElection::Configured => best.has_lost_directory(),
             UncleanElection::Requested => false,
         };
-        let awaited = self.awaited_replicas(choice, unclean);
         let missing = self.brokers(|it| may_erase_records && self.may_have_more(it, best));
-        match (awaited.is_empty(), missing.is_empty()) {
-            (true, true) => ElectionOutcome::Leader(best.broker),
-            (true, false) => ElectionOutcome::UnlimitedWait(missing),
-            (false, _) => ElectionOutcome::LimitedWait(
-                self.brokers(|it| awaited.contains(&it.broker) || missing.contains(&it.broker)),
-            ),
+        match self.limited_wait(choice, unclean) {
+            Some(wait) => ElectionOutcome::LimitedWait(wait),
+            None if !missing.is_empty() => ElectionOutcome::UnlimitedWait(missing),
+            None if !best.is_running => ElectionOutcome::UnlimitedWait(vec![best.broker]),
+            None => ElectionOutcome::Leader(best.broker),
         }
     }
 
@@ -91,16 +92,14 @@ impl Candidates<'_> {
             self.brokers(|it| it.is_last_leader),
             self.brokers(|it| it.log.is_none()),
         ];
-        if let Some(brokers) = awaited.into_iter().find(|brokers| !brokers.is_empty()) {
-            return ElectionOutcome::UnlimitedWait(brokers);
+        let awaited = awaited.into_iter().find(|brokers| !brokers.is_empty());
+        let contains_all = |it: &&Candidate<'_>| {
+            self.iter().all(|other| it.contains(other) && self.keeps_deletions(it, other))
+        };
+        match best_log(self.iter().filter(contains_all)).filter(|_| awaited.is_none()) {
+            Some(best) => ElectionOutcome::Leader(best.broker),
+            None => ElectionOutcome::UnlimitedWait(awaited.unwrap_or_default()),
         }
-        let logs = || self.iter().filter_map(|it| it.log);
-        let contains_all =
-            |it: &&Candidate<'_>| it.log.is_some_and(|log| logs().all(|other| log.contains(other)));
-        best_log(self.iter().filter(contains_all))
-            .map_or(ElectionOutcome::UnlimitedWait(Vec::new()), |it| {
-                ElectionOutcome::Leader(it.broker)
-            })
     }
 
     /// Kafka's choice, or the best of the running replicas that can replace it.
@@ -109,83 +108,55 @@ impl Candidates<'_> {
         choice: &'c Candidate<'c>,
         unclean: UncleanElection,
     ) -> &'c Candidate<'c> {
-        let proven = best_log(self.iter().filter(|it| it.can_replace(choice)));
+        let running = || self.iter().filter(|it| it.is_running);
+        let proven = best_log(running().filter(|it| self.can_replace(it, choice)));
         if unclean == UncleanElection::Forbidden || proven.is_some() || !choice.is_blank() {
             return proven.unwrap_or(choice);
         }
-        // Any log contains a blank one, also if its broker does not answer. An empty log is preferred to a new directory
-        // only because it shows that the partition had no records.
+        // An unclean election prefers any log that may have records to a blank one, also without an answer. It prefers an
+        // empty log to a new directory, because only that shows that the partition had no records.
         let has_lost_records =
             choice.has_new_directory && self.iter().any(|it| self.may_have_more(it, choice));
-        let others = self.iter().filter(|it| {
-            it.is_running && !it.has_new_directory && (it.log.is_none() || has_lost_records)
-        });
-        others.min_by_key(|it| (it.log.is_some(), it.last_sync.ms_before_outage)).unwrap_or(choice)
+        let others =
+            running().filter(|it| !it.has_new_directory && (it.log.is_none() || has_lost_records));
+        best_log(running().filter(|it| !it.is_blank()))
+            .or_else(|| others.min_by_key(|it| (it.log.is_some(), it.last_sync.ms_before_outage)))
+            .unwrap_or(choice)
     }
 
-    /// The replicas that the election waits for within a time limit.
-    fn awaited_replicas(&self, choice: &Candidate<'_>, unclean: UncleanElection) -> Vec<BrokerId> {
-        let times = self.wait_times(choice);
-        let is_automatic = unclean == UncleanElection::Forbidden;
-        let answer_wait_ms = if is_automatic { ANSWER_WAIT_MS } else { SHORT_ANSWER_WAIT_MS };
-        let is_comparing = unclean == UncleanElection::Requested
-            || times.electable_ms < ANSWER_WAIT_MS
-            || times.controller_ms < SHORT_ANSWER_WAIT_MS;
-        let may_answer = |it: &Candidate<'_>| {
-            it.is_answer_expected && times.since_last_start_ms < answer_wait_ms
-        };
-        let awaits_choice = choice.log.is_none() && may_answer(choice) && is_comparing;
-        if choice.log.is_none() && !awaits_choice && !choice.has_new_directory {
-            // Nothing can be proven without the log of Kafka's choice.
-            return Vec::new();
-        }
-        let wait_limit_ms = self.ctx.settings.log_comparison_wait_ms();
-        let may_wait = is_automatic
-            && wait_limit_ms.is_none_or(|limit_ms| times.waited_ms < limit_ms)
-            && !self.has_host_survived(choice);
-        let may_save_records = |it: &Candidate<'_>| {
-            may_wait
-                && !it.has_new_directory
-                && it.last_sync.ms_before_outage <= self.last_minute_ms()
-        };
-        let has_other_log = self.iter().any(|it| it.log.is_some() && it.broker != choice.broker);
-        self.brokers(|it| match it.is_running {
-            true if it.broker == choice.broker => awaits_choice && has_other_log,
-            true => {
-                may_answer(it)
-                    && (is_comparing || choice.has_lost_directory() || may_save_records(it))
-            }
-            false => it.can_return && may_save_records(it) && !choice.has_lost_directory(),
+    /// Whether this replica has all records of Kafka's choice that the partition has not dropped, and more. Equal logs
+    /// suffice if Kafka's choice has failed again.
+    fn can_replace(&self, candidate: &Candidate<'_>, choice: &Candidate<'_>) -> bool {
+        let is_longer = candidate.log.zip(choice.log).is_some_and(|(log, choice_log)| {
+            log.end_offset > choice_log.end_offset
+                || (log.end_offset == choice_log.end_offset && !choice.is_running)
+        });
+        let is_better =
+            if candidate.contains(choice) { is_longer } else { candidate.supersedes(choice) };
+        is_better && self.keeps_deletions(candidate, choice)
+    }
+
+    /// Whether this replica has no record that was deleted from the other one on request.
+    ///
+    /// Each broker applies retention on its own, so the starts of logs differ. But DeleteRecords waits for all unfenced
+    /// replicas. So a replica has every such deletion if it was fenced together with a last leader that had been silent for
+    /// a whole session, unless it has forgotten the start of its log.
+    fn keeps_deletions(&self, candidate: &Candidate<'_>, other: &Candidate<'_>) -> bool {
+        let LastSync { was_fenced, ms_before_outage, .. } = candidate.last_sync;
+        let has_failed_together = was_fenced
+            && ms_before_outage < self.ctx.settings.broker_session_timeout_ms / 2
+            && !self.has_host_survived();
+        candidate.log.zip(other.log).is_some_and(|(log, other_log)| {
+            log.start_offset >= other_log.start_offset
+                || (has_failed_together && log.has_epoch_at_start)
         })
     }
 
-    /// Whether a replica that has not answered may have acknowledged records that `best` lacks.
+    /// Whether a replica may have acknowledged records that `best` lacks, although no comparison shows it.
     fn may_have_more(&self, candidate: &Candidate<'_>, best: &Candidate<'_>) -> bool {
         let flushed_ms = best.last_sync.ms_before_outage.saturating_add(self.last_minute_ms());
-        candidate.log.is_none()
-            && !candidate.has_new_directory
-            && (best.is_blank() || candidate.last_sync.ms_before_outage <= flushed_ms)
-    }
-
-    /// A broker leaves the ISR up to a session timeout after it has lost power.
-    fn last_minute_ms(&self) -> i64 {
-        UNFLUSHED_MS_MAX.saturating_add(self.ctx.settings.broker_session_timeout_ms)
-    }
-}
-
-impl Candidate<'_> {
-    /// Whether this replica has more than Kafka's choice, has all of its records that can still be acknowledged ones, and
-    /// has none that it has deleted.
-    fn can_replace(&self, choice: &Self) -> bool {
-        let blank_log = ReplicaLog::default();
-        let choice_log = choice.log.or_else(|| choice.has_new_directory.then_some(&blank_log));
-        self.log.zip(choice_log).is_some_and(|(log, choice_log)| {
-            let is_better = match log.contains(choice_log) {
-                true => log.end_offset > choice_log.end_offset,
-                false => self.supersedes(choice),
-            };
-            is_better && log.start_offset >= choice_log.start_offset
-        })
+        let is_recent = candidate.last_sync.ms_before_outage <= flushed_ms;
+        !candidate.is_blank() && (best.is_blank() || (candidate.log.is_none() && is_recent))
     }
 }
 

@@ -19,6 +19,9 @@ use crate::records::{NoOpRecord, Record};
 /// Most elections in one run of an election task (`maxElectionsPerImbalance`, 4.3.1).
 pub const ELECTIONS_PER_RUN_MAX: usize = 1_000;
 
+/// Most partitions whose election one run decides, since an election that waits writes no record.
+const ATTEMPTS_PER_RUN_MAX: usize = 2 * ELECTIONS_PER_RUN_MAX;
+
 /// Most tokens removed in one run (`MAX_RECORDS_PER_EXPIRATION`, 4.3.1).
 pub const EXPIRIES_PER_RUN_MAX: usize = 1_000;
 
@@ -126,13 +129,17 @@ fn elect_leaders(
     needs_election: impl Fn(&LeaderEligibility<'_>, PartitionView<'_>) -> bool,
 ) -> Decision<Option<PartitionCursor>> {
     let mut records: Vec<Record> = Vec::new();
-    let mut cursor = from;
+    let (mut cursor, mut attempt_count) = (from, 0);
     for (scanned_count, view) in ctx.image.partitions_from(from).enumerate() {
-        if records.len() >= ELECTIONS_PER_RUN_MAX || scanned_count >= PARTITIONS_PER_SLICE_MAX {
+        if records.len() >= ELECTIONS_PER_RUN_MAX
+            || attempt_count >= ATTEMPTS_PER_RUN_MAX
+            || scanned_count >= PARTITIONS_PER_SLICE_MAX
+        {
             return Decision::write(records, Some(cursor));
         }
         cursor = view.next();
         if needs_election(eligibility, view) {
+            attempt_count += 1;
             let partition = view.to_owned();
             let change = eligibility.change(view.topic(), &partition, |change| {
                 change.election = election.unwrap_or(change.election);

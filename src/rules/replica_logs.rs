@@ -112,20 +112,19 @@ impl ReplicaLogs {
                 continue;
             }
             let (key, leader_epoch) = ((view.topic_id(), view.index()), view.leader_epoch());
-            let answers: Vec<_> = running_replicas(view)
-                .map(|id| (id, self.find(image, id, key, leader_epoch)))
-                .collect();
-            let logs = || answers.iter().filter_map(|(_, answer)| answer.as_ref()?.log.as_ref());
-            for (id, answer) in &answers {
+            let (replicas, find) = (view.replicas(), |id| self.find(image, id, key, leader_epoch));
+            let logs: Vec<_> = replicas.iter().filter_map(|id| find(*id)?.log.as_ref()).collect();
+            for id in running_replicas(view) {
+                let answer = find(id);
                 let log = answer.and_then(|it| it.log.as_ref());
                 let compared_epoch =
-                    log.and_then(|log| logs().find_map(|it| log.epoch_to_query(it)));
+                    log.and_then(|log| logs.iter().find_map(|it| log.epoch_to_query(it)));
                 let must_pause = answer.is_some_and(|it| it.failure.is_some())
-                    && self.brokers.get(id).is_some_and(|it| now < it.retry_at);
+                    && self.brokers.get(&id).is_some_and(|it| now < it.retry_at);
                 if (log.is_none() || compared_epoch.is_some()) && !must_pause {
                     let (topic_id, index) = key;
                     let query = LogQuery { topic_id, index, leader_epoch, compared_epoch };
-                    queries.entry(*id).or_default().push(query);
+                    queries.entry(id).or_default().push(query);
                 }
             }
         }
@@ -146,6 +145,7 @@ impl ReplicaLogs {
             let result = match answer {
                 LogAnswer::End(ReplicaLogEnd { epoch, offset }) => Ok(ReplicaLog {
                     start_offset: if epoch.is_some() { 0 } else { offset },
+                    has_epoch_at_start: false,
                     end_offset: offset,
                     last_epoch: epoch,
                     earlier_epochs: query.compared_epoch.map(|it| (it, None)).into_iter().collect(),

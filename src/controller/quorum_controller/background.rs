@@ -171,8 +171,8 @@ impl ActiveController<'_> {
             DueTask::Leaderless(from) => {
                 let eligibility = LeaderEligibility::of(&ctx);
                 let decision = periodic_tasks::elect_leaderless_with(&ctx, &eligibility, from);
-                if eligibility.has_limited_wait() {
-                    self.leader.schedule.note_limited_wait(self.now.ticks);
+                if let Some(remaining_ms) = eligibility.remaining_wait_ms() {
+                    self.leader.schedule.note_limited_wait(remaining_ms, self.now.ticks);
                 }
                 self.leader.schedule.note_leaderless_elections(decision.response, self.now.ticks);
                 decision.map(drop)

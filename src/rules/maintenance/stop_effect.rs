@@ -55,7 +55,8 @@ impl StoppedBrokers<'_> {
     }
 
     /// The election of a partition without a leader can need any replica that runs: as the leader, or for the comparison of
-    /// the logs. A partition whose whole ISR cannot be counted on is about to have no leader.
+    /// the logs. A partition whose whole ISR cannot be counted on is about to have no leader. A partition with one replica
+    /// is offline during every stop of its broker.
     fn effect_on_election(
         &self,
         partition: PartitionView<'_>,
@@ -65,7 +66,7 @@ impl StoppedBrokers<'_> {
         let has_leader = partition.leader().is_some() && isr.iter().any(|id| self.is_reliable(*id));
         let is_needed =
             |id: &BrokerId| self.is_requested(*id) && self.has_running_replica(partition, *id);
-        if has_leader || !replicas.iter().any(is_needed) {
+        if has_leader || replicas.len() == 1 || !replicas.iter().any(is_needed) {
             return None;
         }
         let min_isr = min_isrs.get(partition.topic(), &replicas).min(replicas.len());

@@ -288,7 +288,8 @@ fn describe_election(
 ) -> PartitionElection {
     let waits_for = match automatic_outcome {
         ElectionOutcome::Leader(_) => Vec::new(),
-        ElectionOutcome::LimitedWait(brokers) | ElectionOutcome::UnlimitedWait(brokers) => brokers,
+        ElectionOutcome::LimitedWait(wait) => wait.brokers,
+        ElectionOutcome::UnlimitedWait(brokers) => brokers,
     };
     let text = match choice {
         Ok((leader, loss)) => loss.text(*leader),

@@ -26,6 +26,8 @@ use crate::rules::{BrokerChangePlan, Decision, broker_changes, periodic_tasks};
 pub(super) enum Replica {
     /// It has a log with this start offset, and with these epochs, each with its end offset.
     Log(i64, &'static [(Epoch, i64)]),
+    /// The same, after it has forgotten a deletion of records.
+    LogWithOldStart(i64, &'static [(Epoch, i64)]),
     /// It has a log without records and epochs at this offset.
     Empty(i64),
     Fails,
@@ -195,13 +197,15 @@ impl Outage {
 impl Replica {
     fn answer(self, query: &LogQuery) -> Option<QueryResult> {
         let (log_start_offset, epochs) = match self {
-            Self::Log(start_offset, epochs) => (start_offset, epochs),
+            Self::Log(start, epochs) | Self::LogWithOldStart(start, epochs) => (start, epochs),
             Self::Empty(offset) => (offset, &[][..]),
             Self::Fails => return Some(Err(QueryFailure::failed("it responds with an error"))),
             Self::Refuses => return Some(Err(QueryFailure::refused("it has no listener"))),
             Self::Hangs => return None,
         };
-        let mut search = LogSearch::new(query, epochs.last().map_or(log_start_offset, |it| it.1));
+        let start_epoch = epochs.first().filter(|_| matches!(self, Self::Log(..))).map(|it| it.0);
+        let end_offset = epochs.last().map_or(log_start_offset, |it| it.1);
+        let mut search = LogSearch::new(query, (log_start_offset, start_epoch), end_offset);
         while let Some(requested) = search.next_epoch() {
             let (epoch, end_offset) = epochs
                 .iter()
@@ -210,9 +214,6 @@ impl Replica {
             let is_in_range = epochs.last().is_some_and(|(last, _)| requested <= *last);
             let response = DivergingEpoch { epoch, end_offset, log_start_offset };
             search.note_response(is_in_range.then_some(response));
-        }
-        if search.needs_start_offset() {
-            search.note_start_offset(log_start_offset);
         }
         Some(Ok(search.into_log()))
     }

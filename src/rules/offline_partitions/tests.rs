@@ -1,8 +1,8 @@
-use super::outage_fixture::Replica::{self, Empty, Fails, Hangs, Log, Refuses};
+use super::outage_fixture::Replica::{self, Empty, Fails, Hangs, Log, LogWithOldStart, Refuses};
 use super::outage_fixture::{Outage, with_outage, with_partition};
 use super::*;
 use crate::ids::ConfigResource;
-use crate::records::{PartitionChangeRecord, Record};
+use crate::records::{ClearElrRecord, PartitionChangeRecord, Record};
 use crate::rules::configs::UNCLEAN_LEADER_ELECTION_ENABLE;
 use crate::rules::test_cluster::{broker_ids, directory_id, topic_id};
 use crate::rules::{BrokerChangePlan, LeaderSoftState};
@@ -29,7 +29,7 @@ fn set_isr(outage: &mut Outage, isr: &[i32]) {
 
 #[test]
 fn last_leader_is_replaced_only_with_proof() {
-    let cases: [([Replica; 3], i32); 14] = [
+    let cases: [([Replica; 3], i32); 15] = [
         // A tie goes to Kafka's choice.
         ([FULL, FULL, FULL], 3),
         ([Empty(0), Empty(0), Empty(0)], 3),
@@ -46,8 +46,10 @@ fn last_leader_is_replaced_only_with_proof() {
         ([Empty(900), SHORT, FULL], 3),
         // The records of a stale replica were deleted.
         ([FULL, FULL, Empty(100)], 3),
-        ([Log(0, &[(0, 150)]), FULL, Log(100, &[(0, 120)])], 3),
+        ([LogWithOldStart(0, &[(0, 150)]), FULL, Log(100, &[(0, 120)])], 3),
         ([Log(100, &[(0, 150)]), Log(0, &[(0, 150)]), Log(100, &[(0, 120)])], 1),
+        // Retention has not yet deleted as much from the longer log.
+        ([Log(90, &[(0, 150)]), FULL, Log(100, &[(0, 120)])], 1),
         // Retention has deleted all that the last leader has kept.
         ([SHORT, Log(500, &[(2, 900)]), SHORT], 2),
         ([SHORT, Log(500, &[(1, 900)]), SHORT], 3),
@@ -81,6 +83,75 @@ fn replica_that_was_in_sync_in_an_epoch_without_records_comes_before_a_higher_ep
         outage.start(2, Log(0, &[(0, 100), (1, 200)]));
         assert_eq!(outage.leader(), Some(1));
     });
+}
+
+#[test]
+fn replica_that_may_have_missed_a_deletion_does_not_replace_the_last_leader() {
+    for (gap_ms, is_crash_seen) in [(5_000, false), (0, true)] {
+        with_partition(&[1, 2], |mut outage| {
+            outage.fence(1);
+            outage.leader_after(gap_ms);
+            if is_crash_seen {
+                outage.kill(2)
+            } else {
+                outage.fence(2)
+            }
+            outage.start(1, Log(0, &[(0, 105)]));
+            outage.start(2, Empty(100));
+            assert_eq!(outage.leader(), Some(2), "{gap_ms} ms");
+        });
+    }
+}
+
+#[test]
+fn failure_of_the_last_leader_during_the_wait_does_not_remove_the_limit() {
+    for (replica, leader) in [(FULL, Some(1)), (SHORT, None)] {
+        with_outage(|mut outage| {
+            outage.start(3, FULL);
+            assert_eq!(outage.leader_after(2 * MINUTE_MS), None);
+            outage.fence(3);
+            outage.start(1, replica);
+            assert_eq!(outage.leader_after(3 * MINUTE_MS - 1), None);
+            assert_eq!(outage.leader_after(1), leader);
+        });
+    }
+}
+
+#[test]
+fn change_of_the_minimum_isr_during_the_wait_does_not_remove_the_limit() {
+    with_outage(|mut outage| {
+        outage.start(3, FULL);
+        assert_eq!(outage.leader_after(MINUTE_MS), None);
+        outage.cluster.write_records([ClearElrRecord { topic_name: "a".into() }]);
+        assert_eq!(outage.leader_after(4 * MINUTE_MS - 1), None);
+        assert_eq!(outage.leader_after(1), Some(3));
+    });
+}
+
+#[test]
+fn without_a_last_leader_only_a_log_that_contains_all_others_leads() {
+    let cases: [([Replica; 3], Option<i32>); 3] = [
+        ([SHORT, FULL, SHORT], Some(2)),
+        ([FULL, Log(0, &[(0, 50), (1, 60)]), SHORT], None),
+        ([LogWithOldStart(0, &[(0, 100)]), Empty(500), Empty(500)], None),
+    ];
+    for (logs, leader) in cases {
+        with_outage(|mut outage| {
+            if outage.view().elr().is_empty() {
+                return;
+            }
+            outage.cluster.write_records([ClearElrRecord { topic_name: "a".into() }]);
+            for id in [3, 1, 2] {
+                assert_eq!(
+                    outage.leader_after(10 * MINUTE_MS),
+                    None,
+                    "{logs:?} before broker {id}"
+                );
+                outage.start(id, logs[id as usize - 1]);
+            }
+            assert_eq!(outage.leader(), leader, "{logs:?}");
+        });
+    }
 }
 
 #[test]
@@ -277,6 +348,17 @@ fn new_disk_waits_without_a_limit_and_is_marked_until_another_replica_leads() {
         outage.start(2, FULL);
         assert_eq!(outage.leader(), Some(2));
         assert_eq!(outage.view().directories()[2], directory_id(13));
+    });
+}
+
+#[test]
+fn new_disk_that_does_not_answer_is_replaced_only_on_request() {
+    with_outage(|mut outage| {
+        outage.start_in(3, directory_id(13), false, Refuses);
+        outage.start(1, SHORT);
+        outage.start(2, FULL);
+        assert_eq!(outage.leader_after(60 * MINUTE_MS), None, "its records may have been copied");
+        assert_eq!(outage.elect(None, true).leader, Some(2));
     });
 }
 

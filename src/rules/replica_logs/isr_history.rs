@@ -9,6 +9,11 @@ use crate::image::partition::NO_LEADER_CHANGE;
 use crate::image::{Image, Partition};
 use crate::records::batch::Batch;
 use crate::records::{PartitionChangeRecord, Record};
+use crate::rules::broker_changes::RECORDS_PER_SLICE_MAX;
+
+/// A batch with a slice of a large fence takes at most this long. Such fences run one after the other, so their time would
+/// separate brokers that have failed together.
+const SLICE_MS_MAX: i64 = 2_000;
 
 /// The history of the partitions that have no leader in one image. Its size is bounded by the records that it is given.
 #[derive(Clone, Debug, Default)]
@@ -37,6 +42,9 @@ struct PartitionHistory {
     leader_loss: Option<Moment>,
     /// The last change of the replicas that can lead without an unclean election.
     last_isr_change: Option<Stamp>,
+    /// The last known leader and the ELR, as the changes of the partition have left them. A ClearElrRecord erases both.
+    last_known_elr: Vec<BrokerId>,
+    is_elr_empty: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -67,6 +75,8 @@ pub(crate) struct LastSync {
     pub(crate) epoch: Option<Epoch>,
     /// The latest time at which it can have left the ISR.
     pub(crate) left_at: Option<Millis>,
+    /// Whether its broker was unfenced at that time, and was fenced afterwards.
+    pub(crate) was_fenced: bool,
 }
 
 impl IsrHistory {
@@ -87,6 +97,8 @@ impl IsrHistory {
                 replicas: view.replicas().iter().map(|id| (*id, initial_state(*id))).collect(),
                 leader_loss: None,
                 last_isr_change: None,
+                last_known_elr: Vec::new(),
+                is_elr_empty: false,
             };
             ((view.topic_id(), view.index()), history)
         });
@@ -116,7 +128,9 @@ impl IsrHistory {
     /// Adds the next batch of the log. Returns whether it concerns an election. A batch that cannot be decoded adds nothing.
     pub(crate) fn add_batch(&mut self, batch: &Batch) -> bool {
         if let Some((_, time)) = self.last_batch.filter(|(epoch, _)| *epoch == batch.epoch()) {
-            self.active_ms += (batch.time() - time).max(0);
+            let is_slice = batch.record_count() as usize >= RECORDS_PER_SLICE_MAX;
+            let slice_ms = if is_slice { SLICE_MS_MAX } else { 0 };
+            self.active_ms += (batch.time() - time - slice_ms).max(0);
         }
         self.last_batch = Some((batch.epoch(), batch.time()));
         self.end_offset = batch.next_offset();
@@ -141,6 +155,7 @@ impl IsrHistory {
             ms_before_outage: (outage_ms - moment.active_ms).max(0),
             epoch: None,
             left_at: Some(moment.stamp.time),
+            was_fenced: matches!(self.next_fence_change(broker, moment.stamp), Some((_, false))),
         };
         match history.state(broker) {
             // Without ELR the last leader stays in the ISR.
@@ -169,6 +184,12 @@ impl IsrHistory {
         ended_process.is_some() && ended_process >= self.processes.range(earlier).next_back()
     }
 
+    /// The last leader that Kafka would elect if no change of `min.insync.replicas` had erased it.
+    pub(crate) fn last_leader(&self, partition: &Partition) -> Option<BrokerId> {
+        let history = self.find(partition).filter(|it| it.is_elr_empty)?;
+        history.last_known_elr.first().copied()
+    }
+
     /// When this broker first ran after the last change of the partition's ISR or ELR. `None` unless the history includes
     /// the record at `known_offset`.
     pub(crate) fn first_electable_at(
@@ -178,10 +199,14 @@ impl IsrHistory {
         known_offset: Offset,
     ) -> Option<Millis> {
         let change = self.find(partition)?.last_isr_change?;
-        let changes = self.fence_changes.get(&broker).map_or(&[][..], Vec::as_slice);
-        let next_index = changes.partition_point(|(stamp, _)| stamp.offset < change.offset);
-        let unfencing = changes.get(next_index).filter(|(_, is_unfenced)| *is_unfenced);
+        let unfencing =
+            self.next_fence_change(broker, change).filter(|(_, is_unfenced)| *is_unfenced);
         (known_offset < self.end_offset).then(|| unfencing.map_or(change, |it| it.0).time)
+    }
+
+    fn next_fence_change(&self, broker: BrokerId, after: Stamp) -> Option<(Stamp, bool)> {
+        let changes = self.fence_changes.get(&broker)?;
+        changes.get(changes.partition_point(|(stamp, _)| stamp.offset < after.offset)).copied()
     }
 
     fn find(&self, partition: &Partition) -> Option<&PartitionHistory> {
@@ -237,6 +262,12 @@ impl PartitionHistory {
                 (IsrMembership::Unknown, Some(false)) => IsrMembership::LeftAtOrBefore(moment),
                 (state, _) => state,
             };
+        }
+        if let Some(last_known_elr) = &change.last_known_elr {
+            self.last_known_elr.clone_from(last_known_elr);
+        }
+        if let Some(elr) = &change.eligible_leader_replicas {
+            self.is_elr_empty = elr.is_empty();
         }
         if change.leader != NO_LEADER_CHANGE {
             self.epoch_count += 1;

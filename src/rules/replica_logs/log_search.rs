@@ -30,10 +30,17 @@ pub(crate) struct LogSearch {
 }
 
 impl LogSearch {
-    /// The search in a log whose end ListOffsets has reported. It sends at least one Fetch, which checks the topic id.
-    pub(crate) fn new(query: &LogQuery, end_offset: i64) -> Self {
+    /// The search in a log of which ListOffsets has reported the start, the epoch at the start, and the end. It sends at
+    /// least one Fetch, which checks the topic id.
+    pub(crate) fn new(query: &LogQuery, start: (i64, Option<Epoch>), end_offset: i64) -> Self {
+        let log = ReplicaLog {
+            start_offset: start.0.min(end_offset),
+            has_epoch_at_start: start.1.is_some(),
+            end_offset,
+            ..ReplicaLog::default()
+        };
         Self {
-            log: ReplicaLog { end_offset, ..ReplicaLog::default() },
+            log,
             // The current epoch has no leader, and so no records.
             open_epochs: 0..query.leader_epoch.max(1),
             is_first_request: true,
@@ -56,7 +63,8 @@ impl LogSearch {
         let Some(epoch) = self.next_epoch() else { return };
         self.is_first_request = false;
         if let Some(response) = response {
-            self.note_start_offset(response.log_start_offset);
+            // Retention goes on, and the end of an epoch is judged by the start of the same moment.
+            self.log.start_offset = response.log_start_offset.clamp(0, self.log.end_offset);
         }
         if self.open_epochs.is_empty() {
             // A log that begins with a later epoch responds with the requested one, and with its own start as the end.
@@ -72,15 +80,6 @@ impl LogSearch {
         }
     }
 
-    /// Whether ListOffsets must report the start of the log, because the log has no epoch and so no Fetch has shown it.
-    pub(crate) fn needs_start_offset(&self) -> bool {
-        self.log.last_epoch.is_none() && self.log.end_offset > 0
-    }
-
-    pub(crate) fn note_start_offset(&mut self, offset: i64) {
-        self.log.start_offset = offset.clamp(0, self.log.end_offset);
-    }
-
     pub(crate) fn into_log(self) -> ReplicaLog {
         self.log
     }
@@ -94,7 +93,7 @@ mod tests {
     /// Searches a log from offset 50 to 300, with the epochs 3, 7 and 20 from the offsets 50, 100 and 200 on.
     fn search(leader_epoch: Epoch, compared_epoch: Option<Epoch>) -> (ReplicaLog, usize) {
         let query = LogQuery { topic_id: topic_id("a"), index: 0, leader_epoch, compared_epoch };
-        let (mut search, mut request_count) = (LogSearch::new(&query, 300), 0);
+        let (mut search, mut request_count) = (LogSearch::new(&query, (40, Some(3)), 300), 0);
         while let Some(requested) = search.next_epoch() {
             let epoch_and_end = match requested {
                 ..3 => Some((requested, 50)),

@@ -12,6 +12,9 @@ use crate::ids::Epoch;
 pub(crate) struct ReplicaLog {
     /// All records before this offset are deleted.
     pub(crate) start_offset: i64,
+    /// Whether the log knows the leader epoch of that offset. A broker stores the start of a log only once a minute, but
+    /// its epochs at once. So a log without this epoch has forgotten a deletion at an unclean shutdown.
+    pub(crate) has_epoch_at_start: bool,
     /// The offset after the last record.
     pub(crate) end_offset: i64,
     /// The last leader epoch in the log. An epoch without records is forgotten at a restart, so a higher epoch does not
