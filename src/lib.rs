@@ -104,3 +104,10 @@ pub use embedded::{Node, NodeBuilder};
 mod old_paths;
 #[doc(hidden)]
 pub use old_paths::{backup, replica_dirs, takeover};
+
+// The simulation of what brokers store uses items that are not public, and shares a file with the integration tests.
+#[cfg(test)]
+extern crate self as yakt;
+#[cfg(test)]
+#[path = "../tests/broker_data/sim.rs"]
+mod broker_data_sim;

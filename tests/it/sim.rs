@@ -17,11 +17,9 @@
 //! | `brokers` | brokers and clients: their requests and the responses |
 //! | `observers` | brokers that fetch the log, answered by the real rules of Fetch |
 //! | `moves` | a simulated decommission |
-//! | `broker_data` | a second simulation, of what brokers store under several faults |
 //! | `invariants` | the properties that must always hold |
 //! | `fault_counts` | how often each fault occurred |
 
-mod broker_data;
 mod brokers;
 mod invariants;
 mod log;

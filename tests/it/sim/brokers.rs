@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kafka_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, AlterPartitionRequest,
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationRequest,
@@ -12,12 +11,11 @@ use yakt::api::yakt_only::{MovesRequest, YaktRequest};
 use yakt::api::{AnyWriteRequest, erase};
 use yakt::controller::quorum_controller::RequestResult;
 use yakt::ids::{BrokerId, Uuid};
-use yakt::image::{Image, Partition};
 use yakt::rules::moves::round::MoveRound;
 use yakt::time_and_random::Ticks;
 
 use super::world::World;
-use crate::requests;
+use crate::requests::{self, alter_partition_request};
 
 /// Brokers that may exist.
 pub(super) const BROKERS: usize = 5;
@@ -338,30 +336,6 @@ impl World {
             if is_full_isr { led_partition.replicas.clone() } else { vec![broker_id(broker)] };
         Some(alter_partition_request(image, led_partition, isr, broker_id(broker), epoch))
     }
-}
-
-pub(super) fn alter_partition_request(
-    image: &Image,
-    led_partition: &Partition,
-    isr: Vec<BrokerId>,
-    leader: BrokerId,
-    epoch: i64,
-) -> AlterPartitionRequest {
-    let isr = isr.into_iter().map(|member| {
-        let epoch = image.broker(member).map_or(-1, |broker| broker.epoch);
-        BrokerState::default().with_broker_id(member).with_broker_epoch(epoch)
-    });
-    let partition = PartitionData::default()
-        .with_partition_index(led_partition.index)
-        .with_leader_epoch(led_partition.leader_epoch)
-        .with_partition_epoch(led_partition.partition_epoch)
-        .with_new_isr_with_epochs(isr.collect());
-    let topic =
-        TopicData::default().with_topic_id(led_partition.topic_id).with_partitions(vec![partition]);
-    AlterPartitionRequest::default()
-        .with_broker_id(leader)
-        .with_broker_epoch(epoch)
-        .with_topics(vec![topic])
 }
 
 pub(super) fn broker_id(broker: usize) -> BrokerId {

@@ -28,7 +28,7 @@ use super::checks::Invariant;
 use super::cluster::{BROKERS, Cluster, Defect, TOPICS};
 use super::replication::partition_key;
 use super::replication_factor::FactorRequest;
-use crate::requests;
+use super::requests;
 
 /// The topic that is deleted and restored.
 const RESTORED: (&str, &str, &[&[i32]]) = TOPICS[1];

@@ -2,7 +2,8 @@
 //!
 //! The controller is the real `QuorumController` with the real rules for crashes, moves and restores. Its proposals
 //! commit at once. The brokers are models with partition logs. Unlike the simulation of the quorum, this one keeps
-//! Kafka's times, because the order of fences depends on them.
+//! Kafka's times, because the order of fences depends on them. It is a module of the library's tests, because it
+//! uses items that are not public.
 //!
 //! | file | what it is |
 //! |---|---|
@@ -26,6 +27,9 @@ mod maintenance;
 mod operator;
 mod replication;
 mod replication_factor;
+#[path = "../it/requests.rs"]
+#[expect(dead_code, reason = "the integration tests use the other requests")]
+mod requests;
 mod schedule;
 
 use std::collections::BTreeMap;

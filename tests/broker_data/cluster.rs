@@ -12,25 +12,26 @@ use yakt::controller::quorum_controller::{
 };
 use yakt::controller::{ChangeSource, ProposalOutcome, QuorumEvent};
 use yakt::features::ELR_VERSION;
-use yakt::ids::{BrokerId, Epoch, Stamp};
+use yakt::format::initial_feature_levels::InitialFeatureLevels;
+use yakt::ids::{BrokerId, Endpoint, Epoch, Stamp, Uuid, Voter};
 use yakt::image::Image;
 use yakt::records::Record;
 use yakt::rules::Caller;
 use yakt::settings::Settings;
 use yakt::time_and_random::{RandomSource, Ticks};
 
-use super::super::node::voter_at_index;
 use super::broker::Broker;
 use super::checks::{Checks, Invariant};
 use super::connections::Connections;
 use super::log_comparison::LogComparison;
 use super::maintenance::{Maintenance, MaintenanceStep};
 use super::operator::Operator;
+use super::requests;
 use super::schedule::{Fault, FaultEvent, Schedule};
-use crate::requests;
 
 pub(super) const BROKERS: usize = 4;
 pub(super) const CLUSTER_ID: &str = "sim";
+const CONTROLLER_ID: BrokerId = BrokerId(3000);
 /// Kafka's defaults.
 pub(super) const HEARTBEAT_INTERVAL_MS: i64 = 2_000;
 pub(super) const SESSION_TIMEOUT_MS: i64 = 9_000;
@@ -120,7 +121,7 @@ impl Cluster {
     fn start(schedule: &Schedule, variant: Variant) -> Self {
         let mut settings = Settings {
             cluster_id: CLUSTER_ID.to_owned(),
-            node_id: voter_at_index(0).id,
+            node_id: CONTROLLER_ID,
             broker_session_timeout_ms: SESSION_TIMEOUT_MS,
             metadata_max_idle_interval_ms: 0,
             ..Settings::default()
@@ -147,7 +148,10 @@ impl Cluster {
         };
         cluster.log_comparison.can_query = schedule.can_query();
         let is_elr = |record: &Record| matches!(record, Record::FeatureLevel(feature) if feature.name == ELR_VERSION);
-        let mut bootstrap_records = crate::bootstrap_records();
+        let mut bootstrap_records =
+            InitialFeatureLevels::choose(None, &["metadata.version=30".to_owned()], 1)
+                .unwrap()
+                .records();
         bootstrap_records.retain(|record| schedule.has_elr || !is_elr(record));
         cluster.elect_controller(bootstrap_records);
         assert_eq!(cluster.image.features().elr_enabled(), schedule.has_elr);
@@ -183,7 +187,7 @@ impl Cluster {
         self.controller =
             Some(QuorumController::new(Arc::clone(&self.settings), bootstrap_records, random));
         self.begin_log_queries();
-        self.step_controller(ControllerEvent::Quorum(QuorumEvent::Voters(vec![voter_at_index(0)])));
+        self.step_controller(ControllerEvent::Quorum(QuorumEvent::Voters(vec![voter()])));
         let leading_event =
             QuorumEvent::Leading { epoch: self.controller_epoch, image: self.image.clone() };
         self.step_controller(ControllerEvent::Quorum(leading_event));
@@ -348,4 +352,10 @@ impl Cluster {
     pub(super) fn history_text(&self) -> String {
         self.trace_lines.join("\n")
     }
+}
+
+fn voter() -> Voter {
+    let endpoint =
+        Endpoint { name: "CONTROLLER".to_owned(), host: "localhost".to_owned(), port: 9093 };
+    Voter { id: CONTROLLER_ID, directory_id: Uuid::from_u128(1000), endpoints: vec![endpoint] }
 }

@@ -9,8 +9,8 @@ use yakt::api::erase;
 use yakt::ids::{BrokerId, Epoch, PartitionIndex, TopicId};
 use yakt::image::{Image, Partition, PartitionView};
 
-use super::super::brokers::alter_partition_request;
 use super::cluster::{BROKERS, Cluster, TOPICS};
+use super::requests::alter_partition_request;
 
 pub(super) type PartitionKey = (TopicId, PartitionIndex);
 /// The records of a replica: the leader epoch, and a number that no other record has.

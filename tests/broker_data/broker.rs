@@ -12,7 +12,7 @@ use yakt::image::Image;
 
 use super::cluster::{BROKERS, CLUSTER_ID, Cluster, HEARTBEAT_INTERVAL_MS};
 use super::replication::{PartitionKey, PartitionLog};
-use crate::requests;
+use super::requests;
 
 /// A broker repeats a request after this time if it gets no response, or if it waits to register or to stop.
 const RETRY_MS: i64 = 400;
