@@ -1,4 +1,4 @@
-//! A broker's host, disk and process: registration, heartbeats, shutdown (`BrokerLifecycleManager`).
+//! A broker's host and process: registration, heartbeats, shutdown (`BrokerLifecycleManager`).
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,10 @@ use yakt::controller::quorum_controller::{ControllerEvent, SeenHeartbeat};
 use yakt::ids::{BrokerEpoch, BrokerId, Offset, Uuid};
 use yakt::image::Image;
 
-use super::cluster::{BROKERS, CLUSTER_ID, Cluster, HEARTBEAT_INTERVAL_MS};
-use super::replication::{PartitionKey, PartitionLog};
+use super::cluster::{CLUSTER_ID, Cluster, HEARTBEAT_INTERVAL_MS};
+use super::disk::Disk;
+use super::partition_log::PartitionLog;
+use super::replication::{Leadership, PartitionKey};
 use super::requests;
 
 /// A broker repeats a request after this time if it gets no response, or if it waits to register or to stop.
@@ -23,7 +25,11 @@ pub(super) struct Broker {
     pub(super) id: BrokerId,
     pub(super) disk: Disk,
     pub(super) process: Option<Process>,
+    /// What its process knows as the leader of partitions.
+    pub(super) leaderships: BTreeMap<PartitionKey, Leadership>,
     start_count: u32,
+    /// Whether it never starts again.
+    pub(super) is_gone: bool,
     /// When it starts or sends its next registration or heartbeat.
     pub(super) next_request_ms: i64,
     /// Until then its host sends and receives nothing.
@@ -35,6 +41,21 @@ pub(super) struct Broker {
     pub(super) resets_until_ms: i64,
     /// Until then its host refuses new connections of the controller.
     pub(super) refuses_until_ms: i64,
+    /// Until then it reaches no other broker, but the controller.
+    pub(super) cut_off_until_ms: i64,
+    /// Until then its followers copy each record only after `lag_ms`.
+    pub(super) lags_until_ms: i64,
+    pub(super) lag_ms: i64,
+    /// Until then it answers queries for its logs with errors.
+    pub(super) query_errors_until_ms: i64,
+    /// Until then it does not respond to these queries.
+    pub(super) queries_hang_until_ms: i64,
+    /// The last time at which it was fenced, shutting down or not registered.
+    pub(super) inactive_at_ms: i64,
+    /// The last time at which it was active, but would not have answered a query.
+    pub(super) unanswering_at_ms: i64,
+    /// For each of its broker epochs, when crash detection saw that the process had ended on a living host.
+    pub(super) crash_sightings_ms: BTreeMap<BrokerEpoch, Option<i64>>,
     /// When it lost contact with the controller, unless a heartbeat has succeeded since.
     pub(super) failed_at_ms: Option<i64>,
     pub(super) last_heartbeat_ms: i64,
@@ -42,15 +63,9 @@ pub(super) struct Broker {
     pub(super) is_stopping: bool,
 }
 
-pub(super) struct Disk {
-    pub(super) id: Uuid,
-    pub(super) logs: BTreeMap<PartitionKey, PartitionLog>,
-    /// The epoch in the file of a clean shutdown.
-    clean_shutdown_epoch: Option<BrokerEpoch>,
-}
-
 pub(super) struct Process {
     incarnation: Uuid,
+    pub(super) started_at_ms: i64,
     pub(super) epoch: Option<BrokerEpoch>,
     /// The metadata that it has fetched.
     pub(super) image: Image,
@@ -60,38 +75,30 @@ pub(super) struct Process {
     pub(super) is_serving: bool,
 }
 
-impl Disk {
-    pub(super) fn replace(&mut self) {
-        let id = Uuid::from_u128(self.id.as_u128() + BROKERS as u128);
-        *self = Self { id, logs: BTreeMap::new(), clean_shutdown_epoch: None };
-    }
-
-    /// The newer half of each log is unflushed, unless the broker has shut down cleanly.
-    pub(super) fn lose_unflushed_data(&mut self) {
-        if self.clean_shutdown_epoch.is_none() {
-            self.logs.values_mut().for_each(|log| log.truncate(log.len() / 2));
-        }
-    }
-}
-
 impl Broker {
-    pub(super) fn new(index: usize) -> Self {
+    pub(super) fn new(index: usize, directory_count: usize) -> Self {
         let id = BrokerId(index as i32);
         Self {
             id,
-            disk: Disk {
-                id: requests::broker_directory_id(id.0),
-                logs: BTreeMap::new(),
-                clean_shutdown_epoch: None,
-            },
+            disk: Disk::new(id, directory_count),
             process: None,
+            leaderships: BTreeMap::new(),
             start_count: 0,
+            is_gone: false,
             next_request_ms: 0,
             silent_until_ms: 0,
             paused_until_ms: 0,
             stalled_until_ms: 0,
             resets_until_ms: 0,
             refuses_until_ms: 0,
+            cut_off_until_ms: 0,
+            lags_until_ms: 0,
+            lag_ms: 0,
+            query_errors_until_ms: 0,
+            queries_hang_until_ms: 0,
+            inactive_at_ms: 0,
+            unanswering_at_ms: i64::MIN,
+            crash_sightings_ms: BTreeMap::new(),
             failed_at_ms: None,
             last_heartbeat_ms: 0,
             is_stopping: false,
@@ -112,10 +119,26 @@ impl Broker {
             && self.failed_at_ms.is_none()
             && !self.is_stopping
             && self.stalled_until_ms <= now_ms
+            && !self.disk.has_failed_directory()
+    }
+
+    /// Whether the controller can connect to it.
+    pub(super) fn accepts_queries(&self, now_ms: i64) -> bool {
+        self.process.as_ref().is_some_and(|process| process.is_serving)
+            && self.reaches_controller(now_ms)
+            && self.refuses_until_ms <= now_ms
+    }
+
+    /// Whether a query for its logs gets a usable answer.
+    pub(super) fn answers_queries(&self, now_ms: i64) -> bool {
+        let fault_ends_ms =
+            [self.stalled_until_ms, self.query_errors_until_ms, self.queries_hang_until_ms];
+        self.accepts_queries(now_ms) && fault_ends_ms.iter().all(|until_ms| *until_ms <= now_ms)
     }
 
     pub(super) fn next_action_ms(&self) -> i64 {
-        self.next_request_ms.max(self.silent_until_ms).max(self.paused_until_ms)
+        let next_ms = self.next_request_ms.max(self.silent_until_ms).max(self.paused_until_ms);
+        if self.is_gone { i64::MAX } else { next_ms }
     }
 
     pub(super) fn begin_shutdown(&mut self, now_ms: i64) {
@@ -125,12 +148,14 @@ impl Broker {
         }
     }
 
-    fn start(&mut self) {
+    fn start(&mut self, now_ms: i64) {
+        self.disk.repair(now_ms);
         self.start_count += 1;
         self.is_stopping = false;
         let incarnation = Uuid::from_u64_pair(self.id.0 as u64 + 1, u64::from(self.start_count));
         self.process = Some(Process {
             incarnation,
+            started_at_ms: now_ms,
             epoch: None,
             image: Image::default(),
             applied_offset: 0,
@@ -145,6 +170,8 @@ impl Cluster {
         self.close_all_connections(index);
         let broker = &mut self.brokers[index];
         broker.process = None;
+        broker.leaderships.clear();
+        broker.disk.logs.values_mut().for_each(PartitionLog::reload);
         broker.paused_until_ms = 0;
         broker.next_request_ms = start_ms;
         broker.failed_at_ms.get_or_insert(self.now_ms);
@@ -166,7 +193,9 @@ impl Cluster {
         }
         broker.next_request_ms = self.now_ms + RETRY_MS;
         if broker.process.is_none() {
-            broker.start();
+            broker.start(self.now_ms);
+        } else if broker.disk.is_repair_due(self.now_ms) {
+            broker.is_stopping = true;
         }
         if self.controller.is_none() {
             return;
@@ -185,11 +214,14 @@ impl Cluster {
         let Broker { id, disk, process, .. } = &self.brokers[index];
         let request =
             requests::broker_registration(id.0, CLUSTER_ID, process.as_ref()?.incarnation)
-                .with_log_dirs(vec![disk.id])
+                .with_log_dirs(disk.online_directories())
                 .with_previous_broker_epoch(disk.clean_shutdown_epoch.unwrap_or(-1));
-        let response =
-            self.send_request(erase(request), 4)?.downcast::<BrokerRegistrationResponse>().unwrap();
+        self.oracle.broker_leaving_elr = disk.clean_shutdown_epoch.is_none().then_some(*id);
+        let response = self.send_request(erase(request), 4);
+        self.oracle.broker_leaving_elr = None;
+        let response = response?.downcast::<BrokerRegistrationResponse>().unwrap();
         let broker = &mut self.brokers[index];
+        broker.crash_sightings_ms.insert(response.broker_epoch, None);
         broker.disk.clean_shutdown_epoch = None;
         let process = broker.process.as_mut()?;
         process.epoch = Some(response.broker_epoch);
@@ -211,6 +243,7 @@ impl Cluster {
             .with_broker_id(broker.id)
             .with_broker_epoch(epoch)
             .with_current_metadata_offset(offset)
+            .with_offline_log_dirs(broker.disk.failed_directories())
             .with_want_shut_down(broker.is_stopping);
         let seen_heartbeat = SeenHeartbeat { broker: broker.id, epoch, at: self.ticks() };
         self.step_controller(ControllerEvent::Heartbeats(vec![seen_heartbeat]));
@@ -220,7 +253,7 @@ impl Cluster {
         broker.last_heartbeat_ms = self.now_ms;
         broker.failed_at_ms = None;
         if response.should_shut_down {
-            broker.disk.clean_shutdown_epoch = Some(epoch);
+            broker.disk.shut_down(epoch);
             self.kill_broker(index, self.now_ms + RESTART_MS);
         } else if let Some(process) =
             broker.process.as_mut().filter(|_| !response.is_fenced && !broker.is_stopping)

@@ -4,20 +4,31 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use yakt::ids::{BrokerId, Uuid};
-use yakt::image::{Image, PartitionView};
+use yakt::ids::{BrokerId, Epoch};
+use yakt::image::{Image, Partition, PartitionView};
 use yakt::records::Record;
 
 use super::broker::Broker;
 use super::cluster::{Cluster, HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS};
-use super::replication::{PartitionKey, PartitionLog, common_prefix_length, partition_key};
+use super::election_checks::{ElectionCounts, LossPattern};
+use super::partition_log::{LogRecord, common_prefix_length};
+use super::replication::{PartitionKey, partition_key};
+use super::topics::TopicSpec;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Invariant {
     /// A leader has all records that were acknowledged with `acks=all`, unless a [`LossCause`] applies.
     RecordsSurvive,
-    /// While a replica has acknowledged records, no leader is elected that lacks them. Where brokers cannot be queried,
-    /// that holds for leaders with a new disk, unless an operator asks for the election.
+    /// A new leader has every acknowledged, undeleted record of the replica that Kafka would elect.
+    KeepsKafkasRecords,
+    /// A new leader has no record that is deleted on the replica that Kafka would elect.
+    DeletedRecordsStayDeleted,
+    /// A new leader is the replica that Kafka would elect, unless its log is longer.
+    TieGoesToKafka,
+    /// Once Kafka would elect, a partition stays offline no longer than `wait_checks.rs` allows.
+    WaitIsLimited,
+    /// No leader is elected that lacks acknowledged records of a replica whose log contains that of Kafka's choice, if that
+    /// replica answers or must be awaited. A new directory never leads beside such records, except in an unclean election.
     IntactCopyIsKept,
     /// A partition gets a leader once all its replicas are back.
     PartitionsGetLeaders,
@@ -27,7 +38,7 @@ pub(super) enum Invariant {
     LivingBrokerKeepsSession,
     /// A broker that was reported as empty has no replicas while it has the same disk.
     EmptyBrokerHoldsNothing,
-    /// A new leader comes from the ISR, else from the ELR, else it is the last known leader or has the best log.
+    /// A new leader comes from the ISR, else from the ELR, if they have a member and no unclean election is allowed.
     ElectionIsSafe,
     /// A demoted broker is not elected beside another healthy replica in sync, and soon ceases to lead beside one.
     DemotedBrokerComesLast,
@@ -37,26 +48,28 @@ pub(super) enum Invariant {
     ClusterRecovers,
 }
 
-/// Why records are lost with Kafka's rules. In all but the first, the last member of the ISR has lost its data.
+/// Why records are lost with Kafka's rules. In all but the first two, the last member of the ISR has lost its data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum LossCause {
     /// No replica has the records any more.
     AllCopiesLost,
-    /// Brokers cannot be queried, and an operator has asked for an unclean election.
-    RequestedElection,
+    /// The topic allows an unclean election, or an operator has asked for one.
+    UncleanElection,
     /// It was the last replica in sync to fail.
     LastReplicaToFail,
     /// Another member failed later, but within a heartbeat interval, and its session expired first.
     WithinHeartbeatInterval,
     /// Another member failed later, but a new controller began all sessions at the same time.
     Failover,
-    /// Another member left in a controlled shutdown or a reassignment, before the failure was noticed.
+    /// Another member left in a controlled shutdown, a reassignment or with its directory, before the failure was noticed.
     OrderlyDeparture,
 }
 
 #[derive(Default)]
 pub(super) struct Checks {
     pub(super) violations: Vec<(Invariant, String)>,
+    pub(super) election_counts: ElectionCounts,
+    pub(super) loss_patterns: BTreeSet<LossPattern>,
     pub(super) early_fence_count: u64,
     /// The longest time from the failure of a broker to its fence.
     pub(super) slowest_fence_ms: i64,
@@ -67,25 +80,50 @@ pub(super) struct Checks {
 
 #[derive(Default)]
 struct PartitionHistory {
-    acknowledged_log: PartitionLog,
-    /// The last ISR that was not empty, and that no election from outside has made.
+    /// The acknowledged records that no leader has lost.
+    acknowledged_log: Vec<LogRecord>,
+    /// The last ISR that was not empty.
     last_isr: Vec<BrokerId>,
     /// Why the members of `last_isr` stayed. `None` if another replica should have stayed.
     loss_cause: Option<LossCause>,
-    /// The disk on which each broker last had all acknowledged records.
-    complete_disks: BTreeMap<BrokerId, Uuid>,
+    /// The leader epoch that the last unclean election began.
+    unclean_epoch: Epoch,
     /// The number of acknowledged records that were lost, by cause.
     lost_record_counts: BTreeMap<LossCause, usize>,
 }
 
 impl Checks {
-    pub(super) fn acknowledge_records(&mut self, key: PartitionKey, log: &PartitionLog) {
-        let acknowledged_log = &mut self.partitions.entry(key).or_default().acknowledged_log;
-        if common_prefix_length(acknowledged_log, log) < acknowledged_log.len() {
+    /// The leader of this partition has acknowledged these records.
+    pub(super) fn acknowledge_records(&mut self, partition: &Partition, log: &[LogRecord]) {
+        let key = (partition.topic_id, partition.index);
+        let history = self.partitions.entry(key).or_default();
+        // A leader that is alone in its ISR continues until it learns of an unclean election, in Kafka too.
+        if partition.leader_epoch < history.unclean_epoch {
+            return;
+        }
+        let acknowledged_log = &mut history.acknowledged_log;
+        if common_prefix_length(acknowledged_log, log) < acknowledged_log.len().min(log.len()) {
             let text = format!("a former leader of {key:?} acknowledges other records");
             return self.violations.push((Invariant::RecordsSurvive, text));
         }
-        acknowledged_log.extend_from_slice(&log[acknowledged_log.len()..]);
+        acknowledged_log.extend_from_slice(log.get(acknowledged_log.len()..).unwrap_or_default());
+    }
+
+    /// Whether the record is acknowledged, and no leader has lost it.
+    pub(super) fn is_still_acknowledged(&self, key: PartitionKey, record: &LogRecord) -> bool {
+        let log = self.partitions.get(&key).map(|history| &history.acknowledged_log);
+        log.is_some_and(|log| log.binary_search_by_key(&record.id, |it| it.id).is_ok())
+    }
+
+    /// Notes an election from outside the ISR. `election_checks.rs` shows that the leader lacks no more than Kafka's choice, so
+    /// the cause of a loss stays the same.
+    pub(super) fn note_election(&mut self, partition: PartitionView<'_>, is_unclean: bool) {
+        let history = self.partitions.entry(partition_key(partition)).or_default();
+        history.last_isr = partition.isr().to_vec();
+        if is_unclean {
+            history.loss_cause = Some(LossCause::UncleanElection);
+            history.unclean_epoch = partition.leader_epoch();
+        }
     }
 
     pub(super) fn acknowledged_count(&self) -> usize {
@@ -112,7 +150,7 @@ impl Cluster {
                 .disk
                 .logs
                 .get(&key)
-                .map_or(0, |log| common_prefix_length(&history.acknowledged_log, log))
+                .map_or(0, |log| common_prefix_length(&history.acknowledged_log, &log.records))
         };
         let retained_count = count_retained(&self.brokers[leader]);
         let lost_count = history.acknowledged_log.len() - retained_count;
@@ -123,18 +161,7 @@ impl Cluster {
             let cause = if replicas.all(|broker| count_retained(broker) <= retained_count) {
                 Some(LossCause::AllCopiesLost)
             } else {
-                let Broker { id, disk, .. } = &self.brokers[leader];
-                let has_new_disk = history.complete_disks.get(id).is_some_and(|it| *it != disk.id);
-                let comparison = &self.log_comparison;
-                if comparison.can_query || (has_new_disk && !comparison.has_operator_elected) {
-                    let name = partition_name(partition);
-                    let text =
-                        format!("at {} ms broker {leader} erases a copy of {name}", self.now_ms);
-                    self.checks.violations.push((Invariant::IntactCopyIsKept, text));
-                }
-                let requested =
-                    comparison.has_operator_elected.then_some(LossCause::RequestedElection);
-                history.loss_cause.filter(|_| history.last_isr == [*id]).or(requested)
+                history.loss_cause.filter(|_| history.last_isr == [self.brokers[leader].id])
             };
             if cause.is_none() {
                 let text = format!(
@@ -148,15 +175,6 @@ impl Cluster {
                 *history.lost_record_counts.entry(cause).or_default() += lost_count
             });
             history.acknowledged_log.truncate(retained_count);
-        }
-        for broker in &self.brokers {
-            let log = broker.disk.logs.get(&key);
-            let acknowledged_log = &history.acknowledged_log;
-            if log.is_some_and(|log| {
-                common_prefix_length(acknowledged_log, log) == acknowledged_log.len()
-            }) {
-                history.complete_disks.insert(broker.id, broker.disk.id);
-            }
         }
         history.last_isr = partition.isr().to_vec();
         if self.brokers[leader].failed_at_ms.is_none() {
@@ -174,12 +192,14 @@ impl Cluster {
         let image = self.image.clone();
         let partition = image.partition(topic_id, index).expect("the record is applied");
         if let Some(old_partition) = image_before.partition(topic_id, index) {
-            // If no replica is complete, `check_leader` judges the choice by the logs.
-            let has_complete_replica = !old_partition.elr().is_empty()
-                || (old_partition.isr_count() > 0
-                    && !old_partition.recovering()
-                    && self.log_comparison.can_query);
-            if old_partition.leader().is_some() || has_complete_replica {
+            self.follow_partition_change(image_before, old_partition, partition);
+            // If no replica is complete, the comparison with Kafka judges the choice by the logs.
+            let is_leaving = |id: &BrokerId| self.oracle.broker_leaving_elr == Some(*id);
+            let has_complete_replica = !old_partition.elr().iter().all(is_leaving)
+                || (old_partition.isr_count() > 0 && !old_partition.recovering() && self.can_query);
+            let allows_unclean = TopicSpec::of(partition).is_unclean
+                || self.requested_elections.active_request().is_some();
+            if (old_partition.leader().is_some() || has_complete_replica) && !allows_unclean {
                 self.check_election(old_partition, partition);
             }
         }
@@ -191,6 +211,10 @@ impl Cluster {
     fn check_sessions(&mut self, image_before: &Image) {
         for old_broker in image_before.brokers() {
             let new_broker = self.image.broker(old_broker.id);
+            if old_broker.fenced && new_broker.is_some_and(|new_broker| !new_broker.fenced) {
+                self.log_event(format!("broker {} is unfenced", old_broker.id.0));
+                continue;
+            }
             let is_replaced =
                 new_broker.is_none_or(|new_broker| new_broker.epoch != old_broker.epoch);
             if !is_replaced
@@ -220,14 +244,22 @@ impl Cluster {
         }
     }
 
+    fn log_partition(&mut self, partition: PartitionView<'_>) {
+        let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect::<Vec<_>>();
+        self.log_event(format!(
+            "{} replicas {:?} isr {:?} elr {:?} leader {} epoch {}",
+            partition_name(partition),
+            ids(&partition.replicas()),
+            ids(&partition.isr()),
+            ids(&partition.elr()),
+            partition.leader().map_or(-1, |leader| leader.0),
+            partition.leader_epoch(),
+        ));
+    }
+
     fn check_isr_change(&mut self, partition: PartitionView<'_>, is_new: bool) {
         let isr = partition.isr().to_vec();
-        let leader = partition.leader().map(|leader| leader.0);
-        self.log_event(format!(
-            "{} replicas {:?} isr {isr:?} leader {leader:?}",
-            partition_name(partition),
-            partition.replicas()
-        ));
+        self.log_partition(partition);
         let mut history =
             self.checks.partitions.remove(&partition_key(partition)).unwrap_or_default();
         if is_new || self.checks.is_leader_changing_isr {
@@ -269,7 +301,10 @@ impl Cluster {
         let broker = &self.brokers[departed_broker.0 as usize];
         if later_by_ms <= 0 {
             Some(LossCause::LastReplicaToFail)
-        } else if broker.is_stopping || !partition.replicas().contains(&departed_broker) {
+        } else if broker.is_stopping
+            || broker.disk.has_failed_directory()
+            || !partition.replicas().contains(&departed_broker)
+        {
             Some(LossCause::OrderlyDeparture)
         } else if self.has_session(broker) {
             None
@@ -283,7 +318,7 @@ impl Cluster {
     pub(super) fn check_empty_brokers(&mut self) {
         for (id, disk) in &self.operator.empty_brokers {
             let replicas = self.image.replica_count(*id);
-            if replicas > 0 && self.brokers[id.0 as usize].disk.id == *disk {
+            if replicas > 0 && self.brokers[id.0 as usize].disk.id() == *disk {
                 let text = format!("at {} ms broker {} has {replicas} replicas", self.now_ms, id.0);
                 self.checks.violations.push((Invariant::EmptyBrokerHoldsNothing, text));
             }
@@ -295,6 +330,6 @@ impl Cluster {
     }
 }
 
-fn partition_name(partition: PartitionView<'_>) -> String {
+pub(super) fn partition_name(partition: PartitionView<'_>) -> String {
     format!("{}-{}", partition.topic().name(), partition.index())
 }

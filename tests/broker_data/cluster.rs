@@ -1,14 +1,11 @@
-//! The controller, the time, and the effect of each fault.
+//! The controller and the time.
 
 use std::any::Any;
 use std::sync::{Arc, mpsc};
 
-use kafka_protocol::messages::create_topics_request::{
-    CreatableReplicaAssignment, CreatableTopicConfig,
-};
 use yakt::api::{AnyWriteRequest, erase};
 use yakt::controller::quorum_controller::{
-    ControllerEvent, QueuedRequest, QuorumController, StepEffects, StepTime,
+    ControllerEvent, QueuedRequest, QuorumController, RequestResult, StepEffects, StepTime,
 };
 use yakt::controller::{ChangeSource, ProposalOutcome, QuorumEvent};
 use yakt::features::ELR_VERSION;
@@ -16,18 +13,24 @@ use yakt::format::initial_feature_levels::InitialFeatureLevels;
 use yakt::ids::{BrokerId, Endpoint, Epoch, Stamp, Uuid, Voter};
 use yakt::image::Image;
 use yakt::records::Record;
-use yakt::rules::Caller;
+use yakt::records::batch::Batch;
+use yakt::rules::{Caller, periodic_tasks};
 use yakt::settings::Settings;
 use yakt::time_and_random::{RandomSource, Ticks};
 
 use super::broker::Broker;
 use super::checks::{Checks, Invariant};
+use super::clients::Clients;
 use super::connections::Connections;
-use super::log_comparison::LogComparison;
-use super::maintenance::{Maintenance, MaintenanceStep};
+use super::log_queries::LogQueries;
+use super::maintenance::Maintenance;
 use super::operator::Operator;
-use super::requests;
-use super::schedule::{Fault, FaultEvent, Schedule};
+use super::oracle::Oracle;
+use super::outages::OfflinePartitions;
+use super::replication::partition_key;
+use super::requested_elections::RequestedElections;
+use super::schedule::{FOR_EVER_MS, Schedule};
+use super::wait_checks::STOPPED_REPLICA_WAIT_MS;
 
 pub(super) const BROKERS: usize = 4;
 pub(super) const CLUSTER_ID: &str = "sim";
@@ -36,18 +39,9 @@ const CONTROLLER_ID: BrokerId = BrokerId(3000);
 pub(super) const HEARTBEAT_INTERVAL_MS: i64 = 2_000;
 pub(super) const SESSION_TIMEOUT_MS: i64 = 9_000;
 /// Producers write, followers fetch and the controller moves partitions at this interval.
-const ROUND_MS: i64 = 1_000;
-/// No controller is active for this time during a failover.
-const ELECTION_MS: i64 = 1_000;
-/// The cluster must have recovered this long after the last fault began.
+pub(super) const ROUND_MS: i64 = 1_000;
+/// The cluster must have recovered this long after the last fault has ended, and after the longest wait for a broker that is gone.
 const RECOVERY_MS_MAX: i64 = 120_000;
-
-/// The topics: name, `min.insync.replicas`, and the replicas of each partition. The last broker begins empty.
-pub(super) const TOPICS: [(&str, &str, &[&[i32]]); 3] = [
-    ("one", "1", &[&[0]]),
-    ("two", "1", &[&[0, 1], &[1, 0], &[1, 2]]),
-    ("three", "2", &[&[0, 1, 2], &[2, 1, 0]]),
-];
 
 /// The controller under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +69,8 @@ pub(super) enum Defect {
     ElectsAsKafka,
     /// Brokers never tell the ends of their logs.
     NeverReportsLogs,
+    /// An election waits for all replicas, and takes the highest epoch and then the highest offset.
+    ElectsHighestEpoch,
 }
 
 pub(super) struct Cluster {
@@ -86,19 +82,39 @@ pub(super) struct Cluster {
     controller_epoch: Epoch,
     /// When the active controller began, or when the next one begins.
     pub(super) elected_at_ms: i64,
+    pub(super) time_without_controller_ms: i64,
     pub(super) image: Image,
+    /// The metadata log.
+    pub(super) batches: Vec<Batch>,
     pub(super) brokers: Vec<Broker>,
     pub(super) connections: Connections,
     pub(super) operator: Operator,
     pub(super) maintenance: Maintenance,
-    pub(super) log_comparison: LogComparison,
+    /// Whether the controller can query the logs of brokers.
+    pub(super) can_query: bool,
+    pub(super) log_queries: LogQueries,
+    pub(super) offline_partitions: OfflinePartitions,
     pub(super) checks: Checks,
-    /// The number of records that producers have sent.
-    pub(super) produced_count: u32,
+    pub(super) clients: Clients,
+    pub(super) requested_elections: RequestedElections,
+    /// See [`Schedule::operator_delay_ms`].
+    pub(super) operator_delay_ms: Option<i64>,
+    pub(super) oracle: Oracle,
+    /// For pauses of producers, and for the details of faults.
+    pub(super) random: RandomSource,
     trace_lines: Vec<String>,
 }
 
 impl Cluster {
+    /// Runs a schedule, and panics with its history if an invariant is violated.
+    pub(super) fn run_and_check(schedule: &Schedule, variant: Variant) -> Self {
+        let cluster = Self::run(schedule, variant);
+        if let Some(text) = cluster.failure_text(schedule) {
+            panic!("{text}");
+        }
+        cluster
+    }
+
     /// Runs a schedule until the cluster has recovered.
     pub(super) fn run(schedule: &Schedule, variant: Variant) -> Self {
         let mut cluster = Self::start(schedule, variant);
@@ -106,7 +122,12 @@ impl Cluster {
             cluster.advance_to_time(event.at_ms);
             cluster.inject_fault(event);
         }
-        let deadline_ms = cluster.now_ms + RECOVERY_MS_MAX;
+        let ending_events = schedule.events.iter().filter(|event| event.duration_ms != FOR_EVER_MS);
+        let end_ms =
+            ending_events.map(|it| it.at_ms + it.duration_ms).fold(cluster.now_ms, i64::max);
+        let is_any_gone = cluster.brokers.iter().any(|broker| broker.is_gone);
+        let deadline_ms =
+            end_ms + RECOVERY_MS_MAX + if is_any_gone { STOPPED_REPLICA_WAIT_MS } else { 0 };
         while let Some(obstacle) = cluster.recovery_obstacle() {
             if cluster.now_ms > deadline_ms {
                 cluster.checks.violations.push((Invariant::ClusterRecovers, obstacle));
@@ -126,9 +147,16 @@ impl Cluster {
             metadata_max_idle_interval_ms: 0,
             ..Settings::default()
         };
-        if matches!(variant, Variant::Defective(defect) if defect != Defect::NeverReportsLogs) {
-            settings.given.insert("yakt.log.comparison.enable".to_owned(), "false".to_owned());
-        }
+        let setting = match variant {
+            Variant::Product
+            | Variant::NoCrashDetection
+            | Variant::Defective(Defect::NeverReportsLogs) => None,
+            Variant::Defective(Defect::ElectsHighestEpoch) => {
+                Some(("yakt.log.comparison.wait.ms", "-1"))
+            }
+            Variant::Defective(_) => Some(("yakt.log.comparison.enable", "false")),
+        };
+        settings.given.extend(setting.map(|(key, value)| (key.to_owned(), value.to_owned())));
         let mut cluster = Self {
             variant,
             settings: Arc::new(settings),
@@ -136,17 +164,31 @@ impl Cluster {
             controller: None,
             controller_epoch: 0,
             elected_at_ms: 0,
+            time_without_controller_ms: 0,
             image: Image::default(),
-            brokers: (0..BROKERS).map(Broker::new).collect(),
+            batches: Vec::new(),
+            brokers: (0..BROKERS)
+                .map(|index| Broker::new(index, schedule.directory_count))
+                .collect(),
             connections: Connections::default(),
             operator: Operator::default(),
             maintenance: Maintenance::default(),
-            log_comparison: LogComparison::default(),
+            can_query: schedule.can_query,
+            log_queries: LogQueries::default(),
+            offline_partitions: OfflinePartitions::default(),
             checks: Checks::default(),
-            produced_count: 0,
+            clients: Clients::default(),
+            requested_elections: RequestedElections::default(),
+            operator_delay_ms: schedule.operator_delay_ms,
+            oracle: Oracle::default(),
+            random: RandomSource::seeded(
+                schedule.heartbeat_phases_ms.iter().product::<i64>() as u64
+            ),
             trace_lines: Vec::new(),
         };
-        cluster.log_comparison.can_query = schedule.can_query();
+
+        cluster.clients.has_pauses = schedule.has_pauses;
+        cluster.clients.retention_ms = schedule.retention_ms;
         let is_elr = |record: &Record| matches!(record, Record::FeatureLevel(feature) if feature.name == ELR_VERSION);
         let mut bootstrap_records =
             InitialFeatureLevels::choose(None, &["metadata.version=30".to_owned()], 1)
@@ -159,26 +201,11 @@ impl Cluster {
             cluster.run_broker(broker);
             cluster.brokers[broker].next_request_ms = phase_ms;
         }
-        for (name, min_isr, partitions) in TOPICS {
-            cluster.create_topic(name, min_isr, partitions);
+        for topic in schedule.topics {
+            cluster.send_request(erase(topic.create_request()), 7);
+            assert!(cluster.image.topic_by_name(topic.name).is_some(), "{topic:?} is created");
         }
         cluster
-    }
-
-    fn create_topic(&mut self, name: &str, min_isr: &str, partitions: &[&[i32]]) {
-        let assignment = |(index, replicas): (i32, &&[i32])| {
-            CreatableReplicaAssignment::default()
-                .with_partition_index(index)
-                .with_broker_ids(replicas.iter().copied().map(BrokerId).collect())
-        };
-        let config = CreatableTopicConfig::default()
-            .with_name("min.insync.replicas".into())
-            .with_value(Some(requests::str_bytes(min_isr)));
-        let mut request = requests::create_topic_request(name, -1, -1);
-        request.topics[0].assignments = (0..).zip(partitions).map(assignment).collect();
-        request.topics[0].configs = vec![config];
-        self.send_request(erase(request), 7);
-        assert!(self.image.topic_by_name(name).is_some(), "{name} is created");
     }
 
     fn elect_controller(&mut self, bootstrap_records: Vec<Record>) {
@@ -193,54 +220,16 @@ impl Cluster {
         self.step_controller(ControllerEvent::Quorum(leading_event));
     }
 
-    fn inject_fault(&mut self, event: &FaultEvent) {
-        let FaultEvent { fault, broker, .. } = *event;
-        let until_ms = self.now_ms + event.duration_ms;
-        self.log_event(format!("{fault:?} of broker {broker} until {until_ms}"));
-        match fault {
-            Fault::Crash | Fault::NewDisk => self.kill_broker(broker, until_ms),
-            Fault::PowerLoss | Fault::HostReplaced => {
-                self.brokers[broker].silent_until_ms = until_ms;
-                self.kill_broker(broker, until_ms);
-            }
-            Fault::NetworkLoss => self.brokers[broker].silent_until_ms = until_ms,
-            Fault::Pause => self.brokers[broker].paused_until_ms = until_ms,
-            Fault::Firewall => self.brokers[broker].resets_until_ms = until_ms,
-            Fault::LaterFirewallRule => {
-                self.brokers[broker].refuses_until_ms = until_ms;
-                self.time_out_heartbeat(broker);
-            }
-            Fault::ReplicationFactor => self.operator.factor_request.begin(broker),
-            Fault::Rebalance => self.operator.begin_rebalance(),
-            Fault::ProtectedRemoval => self.operator.begin_protected_removal(broker),
-            Fault::MetadataStall => self.brokers[broker].stalled_until_ms = until_ms,
-            Fault::Restart => self.brokers[broker].begin_shutdown(self.now_ms),
-            Fault::Decommission => self.operator.begin_decommission(broker),
-            Fault::Demotion => {
-                self.maintenance.begin(broker, MaintenanceStep::Demote, event.duration_ms)
-            }
-            Fault::Maintenance => {
-                self.maintenance.begin(broker, MaintenanceStep::DemoteIfCanStop, event.duration_ms)
-            }
-            Fault::Restore => self.operator.delete_and_restore(until_ms),
-            Fault::Failover => self.stop_controller(self.now_ms + ELECTION_MS),
-            Fault::Outage | Fault::OutageWithNewDisk => self.cut_power_of_all_nodes(event),
-        }
-        let broker = &mut self.brokers[broker];
-        match fault {
-            Fault::NewDisk | Fault::HostReplaced => broker.disk.replace(),
-            Fault::PowerLoss => broker.disk.lose_unflushed_data(),
-            Fault::NetworkLoss | Fault::Pause => _ = broker.failed_at_ms.get_or_insert(self.now_ms),
-            _ => {}
-        }
-    }
-
     /// No controller is active until this time.
     pub(super) fn stop_controller(&mut self, until_ms: i64) {
+        // This controller writes no periodic NoOp records, which take time to simulate. The last of them shows when it has ended.
+        self.decide(|_| Ok(periodic_tasks::no_op()));
         self.controller = None;
         self.elected_at_ms = self.elected_at_ms.max(until_ms);
         self.connections = Connections::default();
         self.operator.discard_plan();
+        self.requested_elections = RequestedElections::default();
+        self.oracle.forget_requested_elections();
     }
 
     /// Handles everything that is due up to this time.
@@ -255,13 +244,18 @@ impl Cluster {
                 Some((self.now_ms / ROUND_MS + 1) * ROUND_MS),
             ];
             let next_ms = deadlines.into_iter().flatten().fold(end_ms, i64::min);
-            self.now_ms = next_ms.max(self.now_ms + 1);
+            let step_ms = (next_ms - self.now_ms).max(1);
+            self.now_ms += step_ms;
+            if self.controller.is_none() {
+                self.time_without_controller_ms += step_ms;
+            }
             if self.controller.is_none() && self.elected_at_ms <= self.now_ms {
                 self.elect_controller(Vec::new());
             }
             (0..BROKERS).for_each(|broker| self.run_broker(broker));
             self.probe_listeners();
             self.fetch_metadata();
+            self.note_broker_states();
             self.run_log_queries();
             let wake_at = self.controller.as_ref().and_then(QuorumController::wake_at);
             if wake_at.is_some_and(|deadline| deadline <= self.ticks()) {
@@ -270,8 +264,11 @@ impl Cluster {
             if self.now_ms % ROUND_MS == 0 {
                 self.run_operator();
                 self.run_maintenance();
+                self.elect_overdue_partitions();
+                self.run_elect_command();
                 self.fetch_metadata();
                 self.check_offline_partitions();
+                self.check_waits();
                 self.run_replication_round();
             }
         }
@@ -279,7 +276,8 @@ impl Cluster {
 
     /// What is not yet as it was before the faults.
     fn recovery_obstacle(&self) -> Option<String> {
-        let unhealthy_broker = self.brokers.iter().find(|broker| !broker.is_healthy(self.now_ms));
+        let unhealthy_broker =
+            self.brokers.iter().find(|broker| !broker.is_gone && !broker.is_healthy(self.now_ms));
         let unhealthy_reason =
             unhealthy_broker.map(|broker| format!("broker {} has not returned", broker.id.0));
         let is_settled =
@@ -289,7 +287,15 @@ impl Cluster {
         unhealthy_reason.or(unsettled_reason).or_else(|| {
             let mut partitions = self.image.partitions();
             let partition = partitions.find(|partition| {
-                partition.leader().is_none() || partition.isr().len() < partition.replicas().len()
+                let is_gone = |id: &BrokerId| self.brokers[id.0 as usize].is_gone;
+                let replicas = partition.replicas();
+                match partition.leader() {
+                    Some(_) => replicas.iter().any(|id| partition.is_in_sync(*id) == is_gone(id)),
+                    None => {
+                        !replicas.iter().any(is_gone)
+                            || self.wait_limit_ms(partition_key(*partition)).is_some()
+                    }
+                }
             });
             partition.map(|partition| format!("{partition:?} is not in sync"))
         })
@@ -301,6 +307,15 @@ impl Cluster {
         request: Box<dyn AnyWriteRequest>,
         version: i16,
     ) -> Option<Box<dyn Any>> {
+        Some(self.queue_request(request, version).try_recv().ok()?.result.ok()?.into_any())
+    }
+
+    /// Sends a request whose response may come later.
+    pub(super) fn queue_request(
+        &mut self,
+        request: Box<dyn AnyWriteRequest>,
+        version: i16,
+    ) -> mpsc::Receiver<RequestResult> {
         let (sender, receiver) = mpsc::channel();
         self.step_controller(ControllerEvent::Requests(vec![QueuedRequest {
             request,
@@ -310,7 +325,7 @@ impl Cluster {
             arrived: self.ticks(),
             reply: Box::new(move |result| sender.send(result).expect("the receiver waits")),
         }]));
-        Some(receiver.try_recv().ok()?.result.ok()?.into_any())
+        receiver
     }
 
     /// Passes an event to the controller, and commits its proposals.
@@ -330,10 +345,13 @@ impl Cluster {
                 self.check_record(&record, &image_before);
             }
             self.image = proposal.after;
+            self.batches.push(proposal.batch);
+            self.note_kafka_choices(false);
             let outcome =
                 QuorumEvent::Outcome { ticket: proposal.ticket, outcome: ProposalOutcome::Applied };
             self.step_controller(ControllerEvent::Quorum(outcome));
         }
+        self.requested_elections.drop_answered_requests();
     }
 
     pub(super) fn has_defect(&self, defect: Defect) -> bool {
@@ -346,6 +364,19 @@ impl Cluster {
 
     pub(super) fn log_event(&mut self, line: String) {
         self.trace_lines.push(format!("{:>6} {line}", self.now_ms));
+    }
+
+    /// The history up to the end, the first violation, and the command that repeats it. `None` if there is no violation.
+    pub(super) fn failure_text(&self, schedule: &Schedule) -> Option<String> {
+        let (invariant, text) = self.checks.violations.first()?;
+        let Schedule { has_elr, can_query, retention_ms, replay_option, seed, .. } = schedule;
+        Some(format!(
+            "{}\n{:?}, ELR: {has_elr}, queries: {can_query}, retention: {retention_ms:?}\n\
+             {invariant:?} is violated: {text}\n\
+             replay: scripts/suites/sim --broker-data {replay_option} {seed}",
+            self.history_text(),
+            self.variant,
+        ))
     }
 
     /// The faults, and the changes of brokers and ISRs.

@@ -96,7 +96,15 @@ impl Cluster {
             && let Some(suspect) = self.connections.disconnected_brokers.pop_front()
         {
             let DisconnectedBroker { broker, epoch, at: closed_at, .. } = suspect;
-            match self.accepts_connections(broker.0 as usize) {
+            let accepts = self.accepts_connections(broker.0 as usize);
+            let rules = &self.connections.crash_detection;
+            if accepts == Some(false) && rules.has_closed_all_connections(broker, epoch, closed_at)
+            {
+                self.log_queries.ended_processes.insert((broker, epoch));
+                self.brokers[broker.0 as usize].crash_sightings_ms.insert(epoch, Some(self.now_ms));
+                self.log_event(format!("the host of broker {} is seen alive", broker.0));
+            }
+            match accepts {
                 Some(true) => {
                     self.connections.crash_detection.forget_live_broker(broker, epoch, closed_at)
                 }

@@ -13,10 +13,11 @@ use yakt::rules::maintenance::demotions::{DemotionState, Demotions};
 use yakt::rules::{Decision, DecisionContext};
 
 use super::checks::Invariant;
-use super::cluster::{Cluster, Defect, HEARTBEAT_INTERVAL_MS, TOPICS, Variant};
+use super::cluster::{Cluster, Defect, HEARTBEAT_INTERVAL_MS, Variant};
 use super::replication::{PartitionKey, partition_key};
 use super::round_range;
 use super::schedule::{Fault, FaultEvent, Schedule};
+use super::topics::TopicSpec;
 
 /// A demoted broker leads for at most this long beside a healthy replica in sync.
 const TRANSFER_MS_MAX: i64 = 3 * HEARTBEAT_INTERVAL_MS;
@@ -262,9 +263,7 @@ impl Cluster {
         let text = || format!("at {} ms {old_partition:?} becomes {new_partition:?}", self.now_ms);
         let is_safe = old_partition.is_in_sync(leader)
             || self.checks.is_leader_changing_isr
-            || new_partition.isr_count() == 1 && old_partition.elr().contains(&leader)
-            // The same record can remove the last member of the ELR, after its unclean shutdown.
-            || old_partition.elr().len() <= 1 && new_partition.recovering() && *old_partition.last_known_elr() == [leader];
+            || new_partition.isr_count() == 1 && old_partition.elr().contains(&leader);
         if !is_safe {
             self.checks.violations.push((Invariant::ElectionIsSafe, text()));
         }
@@ -294,8 +293,7 @@ impl Cluster {
 
 /// The replicas that a partition must keep during a stop: its minimum, or all but one.
 fn required_replica_count(partition: PartitionView<'_>) -> usize {
-    let topic = TOPICS.iter().find(|topic| topic.0 == partition.topic_name());
-    topic.map_or(1, |topic| topic.1.parse::<usize>().unwrap()).min(partition.replica_count() - 1)
+    TopicSpec::of(partition).min_isr.min(partition.replica_count() - 1)
 }
 
 /// The replicas in sync whose brokers are active and not demoted, and have the replica's directory.
@@ -322,9 +320,7 @@ fn run_in_sequence(round: u64, steps: &[(Fault, usize)], gap_ms: i64) {
         ..first_event
     };
     schedule.events = (0..).zip(steps).map(event).collect();
-    let cluster = Cluster::run(&schedule, Variant::Product);
-    let violation = cluster.checks.violations.first();
-    assert!(violation.is_none(), "{violation:?}\n{schedule:?}\n{}", cluster.history_text());
+    Cluster::run_and_check(&schedule, Variant::Product);
 }
 
 #[test]

@@ -25,15 +25,16 @@ use yakt::rules::moves::{MoveContext, throttles};
 
 use super::broker::Broker;
 use super::checks::Invariant;
-use super::cluster::{BROKERS, Cluster, Defect, TOPICS};
+use super::cluster::{BROKERS, Cluster, Defect};
 use super::replication::partition_key;
 use super::replication_factor::FactorRequest;
 use super::requests;
+use super::topics::{TOPICS, TopicSpec};
 
 /// The topic that is deleted and restored.
-const RESTORED: (&str, &str, &[&[i32]]) = TOPICS[1];
+const RESTORED: TopicSpec = TOPICS[1];
 /// The topic whose first partition loses a replica under protection.
-const PROTECTED: &str = TOPICS[1].0;
+const PROTECTED: &str = TOPICS[1].name;
 /// Brokers start this long after a restore.
 const START_DELAY_MS: i64 = 1_000;
 
@@ -104,7 +105,7 @@ impl Cluster {
         let Some(restore_at_ms) = self.operator.restore_at_ms else { return };
         if self.operator.backup_image.is_none() {
             self.operator.backup_image = Some(self.image.clone());
-            self.send_request(erase(requests::delete_topic_request(RESTORED.0)), 6);
+            self.send_request(erase(requests::delete_topic_request(RESTORED.name)), 6);
         } else if restore_at_ms <= self.now_ms
             && self.brokers.iter().all(|broker| self.can_restore_to_broker(broker))
         {
@@ -179,7 +180,7 @@ impl Cluster {
         {
             self.operator
                 .empty_brokers
-                .insert(BrokerId(empty.id), self.brokers[empty.id as usize].disk.id);
+                .insert(BrokerId(empty.id), self.brokers[empty.id as usize].disk.id());
         }
         self.check_empty_brokers();
         self.send_request(Box::new(round), 0);
@@ -216,11 +217,11 @@ impl Cluster {
         (0..BROKERS).for_each(|broker| self.kill_broker(broker, self.now_ms + START_DELAY_MS));
         // The topic returns to the brokers that have its records. A decommission then empties its broker again.
         self.operator.empty_brokers.clear();
-        let topic = backup.topic_by_name(RESTORED.0).expect("the backup has the topic");
+        let topic = backup.topic_by_name(RESTORED.name).expect("the backup has the topic");
         let partitions = topic.partitions().map(|partition| {
             let log_end = |replica: &i32| {
                 let log = self.brokers[*replica as usize].disk.logs.get(&partition_key(partition));
-                log.and_then(|log| Some((log.last()?.0, log.len())))
+                log.and_then(|log| Some((log.records.last()?.epoch, log.end_offset())))
             };
             let replicas: Vec<i32> = partition.replicas().iter().map(|replica| replica.0).collect();
             let newest_log_end = replicas.iter().map(log_end).max().flatten();
@@ -238,9 +239,12 @@ impl Cluster {
             }
         });
         let request = RestoreTopic {
-            name: RESTORED.0.to_owned(),
+            name: RESTORED.name.to_owned(),
             topic_id: topic.id(),
-            configs: BTreeMap::from([("min.insync.replicas".to_owned(), RESTORED.1.to_owned())]),
+            configs: BTreeMap::from([(
+                "min.insync.replicas".to_owned(),
+                RESTORED.min_isr.to_string(),
+            )]),
             partitions: partitions.collect(),
         };
         assert!(

@@ -1,35 +1,76 @@
-//! Partition logs: appends, truncation to the leader, acknowledgements with `acks=all`, and ISR expansion
-//! (`ReplicaManager`, `Partition`). Each broker acts on the metadata that it has fetched, which may be old.
+//! What serving brokers do in each round: appends, fetches of followers, the high watermark, acknowledgements with `acks=all`,
+//! changes of the ISR, and checkpoints (`ReplicaManager`, `Partition`). Each broker acts on the metadata that it has
+//! fetched, which may be old.
 
 use kafka_protocol::messages::AssignReplicasToDirsRequest;
 use kafka_protocol::messages::assign_replicas_to_dirs_request::{
     DirectoryData, PartitionData, TopicData,
 };
 use yakt::api::erase;
-use yakt::ids::{BrokerId, Epoch, PartitionIndex, TopicId};
+use yakt::ids::{BrokerId, PartitionIndex, TopicId};
 use yakt::image::{Image, Partition, PartitionView};
 
-use super::cluster::{BROKERS, Cluster, TOPICS};
+use super::cluster::{BROKERS, Cluster, ROUND_MS};
+use super::partition_log::PartitionLog;
 use super::requests::alter_partition_request;
+use super::topics::TopicSpec;
+
+/// Kafka's defaults: `replica.lag.time.max.ms`, `replica.high.watermark.checkpoint.interval.ms`,
+/// `log.flush.start.offset.checkpoint.interval.ms`, `log.retention.check.interval.ms` and `log.initial.task.delay.ms`.
+const REPLICA_LAG_MS_MAX: i64 = 30_000;
+const HIGH_WATERMARK_CHECKPOINT_MS: i64 = 5_000;
+const START_OFFSET_CHECKPOINT_MS: i64 = 60_000;
+const RETENTION_CHECK_MS: i64 = 300_000;
+const INITIAL_TASK_DELAY_MS: i64 = 30_000;
+/// With a short retention time, brokers check it this often.
+const FREQUENT_RETENTION_CHECK_MS: i64 = 4_000;
 
 pub(super) type PartitionKey = (TopicId, PartitionIndex);
-/// The records of a replica: the leader epoch, and a number that no other record has.
-pub(super) type PartitionLog = Vec<(Epoch, u32)>;
 
-/// The number of records at the start of both logs.
-pub(super) fn common_prefix_length(first_log: &PartitionLog, second_log: &PartitionLog) -> usize {
-    // Logs that have the same record at one offset have the same records before it.
-    (0..first_log.len().min(second_log.len()))
-        .rfind(|offset| first_log[*offset] == second_log[*offset])
-        .map_or(0, |offset| offset + 1)
+/// What a leader keeps in memory for one leader epoch.
+pub(super) struct Leadership {
+    /// From the metadata or from the response to AlterPartition, whichever is newer.
+    partition: Partition,
+    epoch_start_offset: usize,
+    /// The offset up to which it has acknowledged records.
+    acknowledged_offset: usize,
+    followers: [FollowerState; BROKERS],
+}
+
+#[derive(Clone, Copy)]
+struct FollowerState {
+    end_offset: Option<usize>,
+    fetched_at_ms: Option<i64>,
+    caught_up_at_ms: i64,
 }
 
 pub(super) fn partition_key(partition: PartitionView<'_>) -> PartitionKey {
-    (partition.topic().id(), partition.index())
+    (partition.topic_id(), partition.index())
+}
+
+impl Leadership {
+    fn begin(partition: PartitionView<'_>, log: &mut PartitionLog, now_ms: i64) -> Self {
+        log.assign_epoch(partition.leader_epoch());
+        log.is_replacement = false;
+        let follower =
+            FollowerState { end_offset: None, fetched_at_ms: None, caught_up_at_ms: now_ms };
+        Self {
+            partition: partition.to_owned(),
+            epoch_start_offset: log.end_offset(),
+            acknowledged_offset: 0,
+            followers: [follower; BROKERS],
+        }
+    }
+
+    /// The end of this replica's log, if it has fetched in this round.
+    fn fetched_offset(&self, replica: BrokerId, now_ms: i64) -> Option<usize> {
+        let follower = self.followers[replica.0 as usize];
+        follower.end_offset.filter(|_| follower.fetched_at_ms == Some(now_ms))
+    }
 }
 
 impl Cluster {
-    /// Every broker applies its metadata to its disk, and every leader gets one record for each partition.
+    /// Every broker applies its metadata to its disk, and every leader gets a record for each partition that is not idle.
     pub(super) fn run_replication_round(&mut self) {
         let serving_image = |index: usize| {
             let process = self.brokers[index]
@@ -39,13 +80,16 @@ impl Cluster {
         };
         let images: Vec<Option<Image>> = (0..BROKERS).map(serving_image).collect();
         for (index, image) in images.iter().enumerate() {
-            image.iter().for_each(|image| self.apply_assignments(index, image));
+            if let Some(image) = image {
+                self.apply_assignments(index, image);
+                self.run_log_tasks(index);
+            }
         }
         for (index, image) in images.iter().enumerate() {
-            let partitions = image.iter().flat_map(|image| image.partitions());
-            for partition in
-                partitions.filter(|partition| partition.leader() == Some(BrokerId(index as i32)))
-            {
+            let id = BrokerId(index as i32);
+            let image = image.iter().filter(|image| image.leader_count(id) > 0);
+            let partitions = image.flat_map(|image| image.partitions());
+            for partition in partitions.filter(|partition| partition.leader() == Some(id)) {
                 self.run_leader_round(index, partition, &images);
             }
         }
@@ -60,37 +104,61 @@ impl Cluster {
         else {
             return;
         };
-        let (id, directory) = (broker.id, broker.disk.id);
+        let id = broker.id;
         let is_removed = |key: &PartitionKey| {
             image
                 .partition(key.0, key.1)
                 .is_some_and(|partition| !partition.replicas().contains(&id))
         };
         broker.disk.logs.retain(|key, _| !is_removed(key));
-        let mut topics = Vec::new();
+        let mut directories = Vec::new();
         for partition in image.partitions_on_broker(id, Default::default()) {
-            broker.disk.logs.entry(partition_key(partition)).or_default();
+            broker.disk.create_log(partition_key(partition));
+            let Some(log) = broker.disk.online_log(partition_key(partition)) else { continue };
             let position = partition.replicas().iter().position(|replica| *replica == id);
-            if position.is_some_and(|position| partition.directories()[position] != directory) {
+            if position.is_some_and(|position| partition.directories()[position] != log.directory) {
                 let partitions =
                     vec![PartitionData::default().with_partition_index(partition.index())];
-                topics.push(
-                    TopicData::default()
-                        .with_topic_id(partition.topic().id())
-                        .with_partitions(partitions),
-                );
+                let topic = TopicData::default()
+                    .with_topic_id(partition.topic_id())
+                    .with_partitions(partitions);
+                directories
+                    .push(DirectoryData::default().with_id(log.directory).with_topics(vec![topic]));
             }
         }
-        if topics.is_empty() {
+        if directories.is_empty() {
             process.applied_offset = image.end_offset();
         } else if broker.reaches_controller(self.now_ms) {
             let request = AssignReplicasToDirsRequest::default()
                 .with_broker_id(id)
                 .with_broker_epoch(self.broker_epoch(index))
-                .with_directories(vec![
-                    DirectoryData::default().with_id(directory).with_topics(topics),
-                ]);
+                .with_directories(directories);
             self.send_request(erase(request), 0);
+        }
+    }
+
+    /// The periodic tasks of a process: checkpoints and retention.
+    fn run_log_tasks(&mut self, index: usize) {
+        let broker = &mut self.brokers[index];
+        let Some(process) = &broker.process else { return };
+        let (age_ms, is_first_process) =
+            (self.now_ms - process.started_at_ms, process.started_at_ms == 0);
+        let is_due = |delay_ms, interval_ms| {
+            age_ms >= delay_ms && (age_ms - delay_ms) % interval_ms < ROUND_MS
+        };
+        if is_due(0, HIGH_WATERMARK_CHECKPOINT_MS) {
+            broker.disk.online_logs_mut().for_each(PartitionLog::checkpoint_high_watermark);
+        }
+        if is_due(INITIAL_TASK_DELAY_MS, START_OFFSET_CHECKPOINT_MS) {
+            broker.disk.online_logs_mut().for_each(PartitionLog::checkpoint_start_offset);
+        }
+        // The first processes have run before the schedule begins.
+        let delay_ms = if is_first_process { 0 } else { INITIAL_TASK_DELAY_MS };
+        if is_due(
+            delay_ms,
+            self.clients.retention_ms.map_or(RETENTION_CHECK_MS, |_| FREQUENT_RETENTION_CHECK_MS),
+        ) {
+            self.apply_retention(index);
         }
     }
 
@@ -98,68 +166,132 @@ impl Cluster {
     fn run_leader_round(
         &mut self,
         leader: usize,
-        partition: PartitionView<'_>,
+        view: PartitionView<'_>,
         images: &[Option<Image>],
     ) {
-        let (key, epoch) = (partition_key(partition), partition.leader_epoch());
+        let (key, epoch) = (partition_key(view), view.leader_epoch());
         let is_in_epoch = |image: &Image| {
             image.partition(key.0, key.1).is_some_and(|partition| partition.leader_epoch() == epoch)
         };
+        if self.brokers[leader].disk.online_log(key).is_none() {
+            return;
+        }
         if is_in_epoch(&self.image) {
             self.check_leader(leader, key);
         }
-        self.produced_count += 1;
-        let mut log = self.brokers[leader].disk.logs.remove(&key).unwrap_or_default();
-        log.push((epoch, self.produced_count));
-        let mut caught_up = partition.replicas().to_vec();
-        caught_up.retain(|replica| images[replica.0 as usize].as_ref().is_some_and(is_in_epoch));
-        for follower in caught_up.iter().filter(|replica| replica.0 as usize != leader) {
-            let copy = self.brokers[follower.0 as usize].disk.logs.entry(key).or_default();
-            copy.truncate(common_prefix_length(copy, &log));
-            copy.extend_from_slice(&log[copy.len()..]);
+        let broker = &mut self.brokers[leader];
+        let mut log = std::mem::take(broker.disk.logs.get_mut(&key).expect("the log is online"));
+        let mut leadership = (broker.leaderships.remove(&key))
+            .filter(|leadership| leadership.partition.leader_epoch == epoch)
+            .unwrap_or_else(|| Leadership::begin(view, &mut log, self.now_ms));
+        if view.partition_epoch() > leadership.partition.partition_epoch {
+            leadership.partition = view.to_owned();
         }
-        let isr = partition.isr();
-        let min_isr = TOPICS
-            .iter()
-            .find(|topic| topic.0 == partition.topic().name())
-            .map_or(1, |topic| topic.1.parse().unwrap());
-        if isr.len() >= min_isr && isr.iter().all(|replica| caught_up.contains(replica)) {
-            self.checks.acknowledge_records(key, &log);
+        if let Some(record) = self.produce(key, epoch) {
+            log.append(record);
+        }
+        for replica in &leadership.partition.replicas {
+            let index = replica.0 as usize;
+            let state = &mut leadership.followers[index];
+            if index == leader {
+                *state = FollowerState {
+                    end_offset: Some(log.end_offset()),
+                    fetched_at_ms: Some(self.now_ms),
+                    caught_up_at_ms: self.now_ms,
+                };
+            } else if images[index].as_ref().is_some_and(is_in_epoch)
+                && self.brokers[leader].cut_off_until_ms <= self.now_ms
+            {
+                self.run_follower(index, key, &log, state);
+            }
+        }
+        self.acknowledge_records(&mut leadership, &mut log, TopicSpec::of(view).min_isr);
+        if self.brokers[leader].reaches_controller(self.now_ms) {
+            self.change_isr(leader, &mut leadership, &log);
         }
         self.brokers[leader].disk.logs.insert(key, log);
-        caught_up.retain(|replica| !isr.contains(replica));
-        if !caught_up.is_empty() && self.brokers[leader].reaches_controller(self.now_ms) {
-            self.expand_isr(leader, &partition.to_owned(), caught_up);
+        self.brokers[leader].leaderships.insert(key, leadership);
+    }
+
+    fn run_follower(
+        &mut self,
+        index: usize,
+        key: PartitionKey,
+        leader_log: &PartitionLog,
+        state: &mut FollowerState,
+    ) {
+        let (broker, now_ms) = (&mut self.brokers[index], self.now_ms);
+        let lag_ms = if broker.lags_until_ms > now_ms { broker.lag_ms } else { 0 };
+        let is_connected = broker.cut_off_until_ms <= now_ms;
+        let Some(log) = broker.disk.online_log_mut(key).filter(|_| is_connected) else { return };
+        log.fetch_from(leader_log, now_ms - lag_ms, now_ms);
+        let is_caught_up = log.end_offset() == leader_log.end_offset();
+        *state = FollowerState {
+            end_offset: Some(log.end_offset()),
+            fetched_at_ms: Some(now_ms),
+            caught_up_at_ms: state
+                .caught_up_at_ms
+                .max(now_ms - if is_caught_up { 0 } else { lag_ms }),
+        };
+    }
+
+    /// The high watermark advances only while the ISR has its minimum size.
+    fn acknowledge_records(
+        &mut self,
+        leadership: &mut Leadership,
+        log: &mut PartitionLog,
+        min_isr: usize,
+    ) {
+        let partition = &leadership.partition;
+        let offsets = partition.isr.iter().map(|id| leadership.fetched_offset(*id, self.now_ms));
+        let has_min_isr = partition.isr.len() >= min_isr.min(partition.replicas.len());
+        let Some(offset) = offsets.min().flatten().filter(|_| has_min_isr) else { return };
+        log.high_watermark = log.high_watermark.max(offset);
+        if offset > leadership.acknowledged_offset {
+            let new_records = &log.records[leadership.acknowledged_offset..offset];
+            self.clients.acknowledge(new_records, partition.leader_epoch);
+            self.checks.acknowledge_records(partition, &log.records[..offset]);
+            leadership.acknowledged_offset = offset;
         }
     }
 
-    /// A leader that recovers from an unclean election first reports that it has recovered.
-    fn expand_isr(
-        &mut self,
-        leader: usize,
-        partition: &Partition,
-        mut joining_replicas: Vec<BrokerId>,
-    ) {
-        joining_replicas.retain(|replica| {
+    /// Removes followers that lag, and adds those that have caught up. A leader that recovers from an unclean election first
+    /// reports that it has recovered.
+    fn change_isr(&mut self, leader: usize, leadership: &mut Leadership, log: &PartitionLog) {
+        let partition = &leadership.partition;
+        let is_lagging = |replica: &BrokerId| {
+            let follower = leadership.followers[replica.0 as usize];
+            follower.end_offset != Some(log.end_offset())
+                && self.now_ms - follower.caught_up_at_ms > REPLICA_LAG_MS_MAX
+        };
+        let required_offset = log.high_watermark.max(leadership.epoch_start_offset);
+        let has_caught_up = |replica: &BrokerId| {
+            !partition.isr.contains(replica)
+                && leadership.fetched_offset(*replica, self.now_ms) >= Some(required_offset)
+        };
+        let is_eligible = |replica: &BrokerId| {
             let registration = self.image.broker(*replica).filter(|broker| broker.is_active());
             registration.is_some_and(|broker| broker.epoch == self.broker_epoch(replica.0 as usize))
-        });
-        if partition.recovering {
-            joining_replicas.clear();
-        } else if joining_replicas.is_empty() {
+        };
+        let mut joining = partition.replicas.iter().copied().filter(has_caught_up);
+        let isr: Vec<BrokerId> = if partition.isr.iter().any(is_lagging) {
+            partition.isr.iter().copied().filter(|replica| !is_lagging(replica)).collect()
+        } else if partition.recovering && joining.next().is_some() {
+            partition.isr.clone()
+        } else if joining.clone().any(|replica| is_eligible(&replica)) {
+            partition.isr.iter().copied().chain(joining.filter(is_eligible)).collect()
+        } else {
             return;
-        }
-        let isr = [&partition.isr[..], &joining_replicas].concat();
-        let request = alter_partition_request(
-            &self.image,
-            partition,
-            isr,
-            self.brokers[leader].id,
-            self.broker_epoch(leader),
-        );
+        };
+        let (id, epoch) = (self.brokers[leader].id, self.broker_epoch(leader));
+        let request = alter_partition_request(&self.image, partition, isr, id, epoch);
         self.checks.is_leader_changing_isr = true;
         self.send_request(erase(request), 3);
         self.checks.is_leader_changing_isr = false;
+        let current = self.image.partition(partition.topic_id, partition.index);
+        if let Some(current) = current.filter(|it| it.leader_epoch() == partition.leader_epoch) {
+            leadership.partition = current.to_owned();
+        }
     }
 
     fn broker_epoch(&self, index: usize) -> i64 {

@@ -9,7 +9,7 @@ use yakt::time_and_random::RandomSource;
 use super::checks::Invariant;
 use super::cluster::{Cluster, Variant};
 use super::round_range;
-use super::schedule::{Fault, FaultEvent, Schedule};
+use super::schedule::{Fault, FaultEvent, Schedule, Target};
 
 /// The topic and its new factor. The `broker` of the event selects one.
 const CHANGES: [(&str, i16); 4] = [("one", 3), ("two", 1), ("two", 3), ("three", 2)];
@@ -109,12 +109,11 @@ fn replication_factor_change_under_faults_keeps_invariants() {
                 at_ms,
                 fault: Fault::ReplicationFactor,
                 broker: change,
+                target: Target::Broker,
                 duration_ms: 0,
             });
             schedule.events.sort_by_key(|event| event.at_ms);
-            let cluster = Cluster::run(&schedule, Variant::Product);
-            let violation = cluster.checks.violations.first();
-            assert!(violation.is_none(), "{violation:?}\n{schedule:?}\n{}", cluster.history_text());
+            let cluster = Cluster::run_and_check(&schedule, Variant::Product);
             // The request ends when its topic is deleted.
             if schedule.events.iter().all(|event| event.fault != Fault::Restore) {
                 let (topic, factor) = CHANGES[change];

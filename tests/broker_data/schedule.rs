@@ -3,6 +3,7 @@
 use yakt::time_and_random::RandomSource;
 
 use super::cluster::{BROKERS, HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS};
+use super::topics::{TOPICS, TopicSpec};
 
 /// By this time the controller watches the connections of all brokers.
 const FIRST_FAULT_MS: i64 = 4_500;
@@ -11,6 +12,8 @@ const FIRST_FAULT_MS: i64 = 4_500;
 const GAPS_MS: [i64; 6] = [0, 100, 1_000, 4_000, SESSION_TIMEOUT_MS + 500, 2 * SESSION_TIMEOUT_MS];
 /// A fault ends well within a session, at about its end, or well after it.
 const DURATIONS_MS: [i64; 3] = [3_000, 8_000, 15_000];
+/// The duration of a fault from which the broker never returns.
+pub(super) const FOR_EVER_MS: i64 = 1_000_000_000;
 /// Most faults of a seeded schedule.
 const FAULTS_MAX: usize = 5;
 
@@ -57,6 +60,30 @@ pub(super) enum Fault {
     Outage,
     /// The same, and this broker gets an empty disk.
     OutageWithNewDisk,
+    /// The broker reaches the controller, but no other broker. `election_schedules.rs` uses this fault and the next ones.
+    CutFromPeers,
+    /// The followers on the broker copy each record late.
+    Lag,
+    /// One of the broker's directories fails. The broker is restarted when it is repaired.
+    DirectoryFailure,
+    /// The same, but an empty directory takes its place.
+    DirectoryReplacement,
+    /// All records reach the retention time.
+    Retention,
+    /// A client deletes records of all partitions.
+    DeleteRecords,
+    /// An unclean ElectLeaders for all partitions.
+    UncleanElection,
+    /// `yakt elect --yes`.
+    ElectCommand,
+    /// The same with `--broker`.
+    ElectCommandWithBroker,
+    /// The broker answers the queries for its logs with errors.
+    QueryErrors,
+    /// The broker does not respond to these queries.
+    QueriesHang,
+    /// The host loses power, and an operator unregisters the broker.
+    Unregistration,
 }
 
 impl Fault {
@@ -77,6 +104,10 @@ impl Fault {
         Self::Restore,
     ];
 
+    pub(super) fn can_last_for_ever(self) -> bool {
+        matches!(self, Self::Crash | Self::PowerLoss | Self::Unregistration)
+    }
+
     fn concerns_one_broker(self) -> bool {
         !matches!(self, Self::Failover | Self::Restore)
     }
@@ -88,15 +119,38 @@ pub(super) struct FaultEvent {
     pub(super) fault: Fault,
     /// The index of the broker, which is its id.
     pub(super) broker: usize,
+    pub(super) target: Target,
     pub(super) duration_ms: i64,
+}
+
+/// The broker that a fault hits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Target {
+    /// That of the event.
+    Broker,
+    /// The one that leads most partitions at that time.
+    Leader,
 }
 
 /// Everything that determines a run.
 #[derive(Clone, Debug)]
 pub(super) struct Schedule {
-    pub(super) round: u64,
+    /// The option of `scripts/suites/sim --broker-data` that repeats it with `seed`.
+    pub(super) replay_option: &'static str,
+    pub(super) seed: u64,
+    pub(super) topics: &'static [TopicSpec],
     pub(super) events: Vec<FaultEvent>,
     pub(super) has_elr: bool,
+    /// Whether the controller can query the logs of brokers.
+    pub(super) can_query: bool,
+    /// Whether producers pause at random times.
+    pub(super) has_pauses: bool,
+    /// The retention time of all topics, if records expire without a fault.
+    pub(super) retention_ms: Option<i64>,
+    /// The time after which an operator runs `yakt elect` in the first outage, if there is such an operator.
+    pub(super) operator_delay_ms: Option<i64>,
+    /// The number of log directories of each broker.
+    pub(super) directory_count: usize,
     /// When each broker sends its second heartbeat.
     pub(super) heartbeat_phases_ms: [i64; BROKERS],
 }
@@ -143,11 +197,6 @@ impl Schedule {
         schedules.into_iter()
     }
 
-    /// Whether the controller can query the logs of brokers. In a quarter of the schedules it cannot.
-    pub(super) fn can_query(&self) -> bool {
-        self.heartbeat_phases_ms[0] % 4 != 0
-    }
-
     /// Three to five faults of any broker.
     pub(super) fn from_seed(round: u64, index: u64) -> Self {
         let random = RandomSource::seeded(round << 32 | index);
@@ -170,14 +219,24 @@ impl Schedule {
         let event = |&(gap_ms, fault, broker): &(i64, Fault, usize)| {
             at_ms += gap_ms;
             let duration_ms = DURATIONS_MS[random.below(DURATIONS_MS.len())];
-            FaultEvent { at_ms, fault, broker, duration_ms }
+            FaultEvent { at_ms, fault, broker, target: Target::Broker, duration_ms }
         };
         let phase = |_| 1 + random.below(HEARTBEAT_INTERVAL_MS as usize) as i64;
+        let events = faults.iter().map(event).collect();
+        let has_elr = random.below(3) != 0;
+        let heartbeat_phases_ms: [i64; BROKERS] = std::array::from_fn(phase);
         Self {
-            round,
-            events: faults.iter().map(event).collect(),
-            has_elr: random.below(3) != 0,
-            heartbeat_phases_ms: std::array::from_fn(phase),
+            replay_option: "--seed",
+            seed: round,
+            topics: &TOPICS,
+            events,
+            has_elr,
+            can_query: heartbeat_phases_ms[0] % 4 != 0,
+            has_pauses: false,
+            retention_ms: None,
+            operator_delay_ms: None,
+            directory_count: 1,
+            heartbeat_phases_ms,
         }
     }
 }

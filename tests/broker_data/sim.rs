@@ -8,29 +8,53 @@
 //! | file | what it is |
 //! |---|---|
 //! | `schedule` | the faults, and sequences of them |
-//! | `cluster` | the controller, the time, and the effect of each fault |
-//! | `broker` | a broker's host, disk and process: registration, heartbeats, shutdown |
+//! | `election_schedules` | random schedules that leave partitions without a complete replica |
+//! | `faults` | the effect of each fault |
+//! | `topics` | the topics with which a cluster begins |
+//! | `cluster` | the controller and the time |
+//! | `broker` | a broker's host and process: registration, heartbeats, shutdown |
+//! | `disk` | its log directories |
+//! | `partition_log` | one log, with its leader epoch cache and checkpoints |
+//! | `replication` | leaders and followers: appends, fetches, acknowledgements, changes of the ISR |
+//! | `clients` | producers, DeleteRecords and retention |
 //! | `connections` | what the controller sees of connections, as `wire/broker_watch.rs` reports it |
-//! | `replication` | partition logs: appends, truncation, acknowledgements, ISR expansion |
+//! | `log_queries` | the answers of brokers about their logs |
 //! | `operator` | a decommission, and the deletion and restore of a topic |
+//! | `requested_elections` | unclean ElectLeaders, and `yakt elect` |
 //! | `maintenance` | demotions, restarts after `--if-can-stop`, and their invariants |
 //! | `replication_factor` | a higher or lower replication factor among the faults |
-//! | `log_comparison` | the answers of brokers about their logs, and a power loss of all nodes |
 //! | `checks` | the invariants, and the causes for which Kafka loses records too |
+//! | `outages` | a power loss of all nodes, and a leader once all replicas are back |
+//! | `kafka_election` | Kafka's rule for elections |
+//! | `oracle` | whom Kafka would have elected in each offline partition, and since when |
+//! | `election_checks` | YAKt's leader beside Kafka's |
+//! | `wait_checks` | how long YAKt may wait, and for which replicas it must |
 
 mod broker;
 mod checks;
+mod clients;
 mod cluster;
 mod connections;
-mod log_comparison;
+mod disk;
+mod election_checks;
+mod election_schedules;
+mod faults;
+mod kafka_election;
+mod log_queries;
 mod maintenance;
 mod operator;
+mod oracle;
+mod outages;
+mod partition_log;
 mod replication;
 mod replication_factor;
+mod requested_elections;
 #[path = "../it/requests.rs"]
 #[expect(dead_code, reason = "the integration tests use the other requests")]
 mod requests;
 mod schedule;
+mod topics;
+mod wait_checks;
 
 use std::collections::BTreeMap;
 
@@ -54,21 +78,11 @@ struct Comparison {
 }
 
 /// Runs each schedule with and without crash detection, and panics if an invariant is violated.
-#[expect(clippy::print_stdout, reason = "scripts/suites/sim shows the comparison")]
 fn compare_crash_detection(schedules: impl Iterator<Item = Schedule>) -> Comparison {
     let mut comparison = Comparison::default();
     for schedule in schedules {
-        let [with_detection, without_detection] = [Variant::Product, Variant::NoCrashDetection].map(|variant| {
-            let cluster = Cluster::run(&schedule, variant);
-            let violation = cluster.checks.violations.first();
-            assert!(
-                violation.is_none(),
-                "{violation:?}\n{variant:?}, {schedule:?}\n{}\nreplay: scripts/suites/sim --broker-data --seed {}",
-                cluster.history_text(),
-                schedule.round,
-            );
-            cluster.checks
-        });
+        let [with_detection, without_detection] = [Variant::Product, Variant::NoCrashDetection]
+            .map(|variant| Cluster::run_and_check(&schedule, variant).checks);
         comparison.schedule_count += 1;
         comparison.acknowledged_record_count += with_detection.acknowledged_count();
         comparison.early_fence_count += with_detection.early_fence_count;
@@ -89,9 +103,12 @@ fn compare_crash_detection(schedules: impl Iterator<Item = Schedule>) -> Compari
 
 /// Each round has other durations of faults and other phases of heartbeats. `scripts/suites/sim` names its own.
 fn round_range() -> std::ops::Range<u64> {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect("a number"));
-    let first_round = number("YAKT_SIM_SEED").unwrap_or(0);
-    first_round..first_round + number("YAKT_SIM_SEEDS").unwrap_or(1)
+    let first_round = env_number("YAKT_SIM_SEED").unwrap_or(0);
+    first_round..first_round + env_number("YAKT_SIM_SEEDS").unwrap_or(1)
+}
+
+fn env_number(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|text| text.parse().expect("a number"))
 }
 
 #[test]

@@ -1,0 +1,151 @@
+//! The log directories of a broker, and the logs in them (`LogManager`).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use yakt::ids::{BrokerEpoch, BrokerId, Uuid};
+
+use super::cluster::BROKERS;
+use super::partition_log::PartitionLog;
+use super::replication::PartitionKey;
+use super::requests;
+
+pub(super) struct Disk {
+    directories: Vec<Directory>,
+    /// The id of the next new directory.
+    next_id: u128,
+    /// The logs of all directories, also of a failed one.
+    pub(super) logs: BTreeMap<PartitionKey, PartitionLog>,
+    /// The logs that were lost with a directory, and are not created again yet.
+    lost_logs: BTreeSet<PartitionKey>,
+    /// The epoch in the files of a clean shutdown.
+    pub(super) clean_shutdown_epoch: Option<BrokerEpoch>,
+}
+
+struct Directory {
+    id: Uuid,
+    failure: Option<DirectoryFailure>,
+}
+
+/// A failed directory is usable again at the first start of the broker after `until_ms`.
+#[derive(Clone, Copy)]
+pub(super) struct DirectoryFailure {
+    pub(super) until_ms: i64,
+    /// Whether an empty directory takes its place.
+    pub(super) is_replaced: bool,
+}
+
+impl Disk {
+    pub(super) fn new(broker: BrokerId, directory_count: usize) -> Self {
+        let mut disk = Self {
+            directories: Vec::new(),
+            next_id: requests::broker_directory_id(broker.0).as_u128(),
+            logs: BTreeMap::new(),
+            lost_logs: BTreeSet::new(),
+            clean_shutdown_epoch: None,
+        };
+        disk.directories = (0..directory_count).map(|_| disk.new_directory()).collect();
+        disk
+    }
+
+    /// The id of the first directory.
+    pub(super) fn id(&self) -> Uuid {
+        self.directories[0].id
+    }
+
+    pub(super) fn online_directories(&self) -> Vec<Uuid> {
+        self.directories.iter().filter(|it| it.failure.is_none()).map(|it| it.id).collect()
+    }
+
+    pub(super) fn failed_directories(&self) -> Vec<Uuid> {
+        self.directories.iter().filter(|it| it.failure.is_some()).map(|it| it.id).collect()
+    }
+
+    pub(super) fn has_failed_directory(&self) -> bool {
+        self.directories.iter().any(|it| it.failure.is_some())
+    }
+
+    /// The log of this partition, unless its directory has failed.
+    pub(super) fn online_log(&self, key: PartitionKey) -> Option<&PartitionLog> {
+        self.logs.get(&key).filter(|log| is_online(&self.directories, log))
+    }
+
+    pub(super) fn online_log_mut(&mut self, key: PartitionKey) -> Option<&mut PartitionLog> {
+        self.logs.get_mut(&key).filter(|log| is_online(&self.directories, log))
+    }
+
+    pub(super) fn online_logs_mut(&mut self) -> impl Iterator<Item = &mut PartitionLog> {
+        self.logs.values_mut().filter(|log| is_online(&self.directories, log))
+    }
+
+    /// Creates the log unless it exists. The online directories take turns.
+    pub(super) fn create_log(&mut self, key: PartitionKey) {
+        if !self.logs.contains_key(&key) {
+            let directories = self.online_directories();
+            let directory = directories[self.logs.len() % directories.len()];
+            self.logs.insert(key, PartitionLog::new(directory, self.lost_logs.remove(&key)));
+        }
+    }
+
+    /// Replaces all directories by empty ones.
+    pub(super) fn replace(&mut self) {
+        (0..self.directories.len()).for_each(|index| self.replace_directory(index));
+    }
+
+    /// Each log loses this share of its unflushed records, unless the broker has shut down cleanly.
+    pub(super) fn lose_unflushed_data(&mut self, percent: usize, now_ms: i64) {
+        if self.clean_shutdown_epoch.is_none() {
+            self.logs.values_mut().for_each(|log| log.lose_unflushed_records(percent, now_ms));
+        }
+    }
+
+    /// One of several directories fails, unless another one has.
+    pub(super) fn fail_directory(&mut self, index: usize, failure: DirectoryFailure) {
+        if self.directories.len() > 1 && !self.has_failed_directory() {
+            self.directories[index].failure = Some(failure);
+            self.clean_shutdown_epoch = None;
+        }
+    }
+
+    /// Whether a restart would end the failure of a directory.
+    pub(super) fn is_repair_due(&self, now_ms: i64) -> bool {
+        self.directories.iter().any(|it| it.failure.is_some_and(|it| it.until_ms <= now_ms))
+    }
+
+    /// The shutdown counts as clean only if all directories have the file.
+    pub(super) fn shut_down(&mut self, epoch: BrokerEpoch) {
+        for log in self.online_logs_mut() {
+            log.checkpoint_start_offset();
+            log.checkpoint_high_watermark();
+        }
+        self.clean_shutdown_epoch = Some(epoch).filter(|_| !self.has_failed_directory());
+    }
+
+    /// What happens to the directories before a process starts.
+    pub(super) fn repair(&mut self, now_ms: i64) {
+        for index in 0..self.directories.len() {
+            let failure = self.directories[index].failure.take_if(|it| it.until_ms <= now_ms);
+            if failure.is_some_and(|failure| failure.is_replaced) {
+                self.replace_directory(index);
+            }
+        }
+    }
+
+    fn replace_directory(&mut self, index: usize) {
+        let old_id = self.directories[index].id;
+        self.directories[index] = self.new_directory();
+        self.lost_logs
+            .extend(self.logs.iter().filter(|(_, it)| it.directory == old_id).map(|(key, _)| *key));
+        self.logs.retain(|_, log| log.directory != old_id);
+        self.clean_shutdown_epoch = None;
+    }
+
+    fn new_directory(&mut self) -> Directory {
+        let id = Uuid::from_u128(self.next_id);
+        self.next_id += BROKERS as u128;
+        Directory { id, failure: None }
+    }
+}
+
+fn is_online(directories: &[Directory], log: &PartitionLog) -> bool {
+    directories.iter().any(|it| it.failure.is_none() && it.id == log.directory)
+}

@@ -1,0 +1,161 @@
+//! Random schedules that leave partitions without a complete replica, and the tests that run them.
+//!
+//! Each schedule draws its own weights for the kinds of faults, so that some have many faults of few kinds. Half of
+//! them begin with a fault that makes a replica fall behind, and the failure of a leader often hits its successor too.
+
+use std::collections::BTreeSet;
+
+use yakt::time_and_random::RandomSource;
+
+use super::cluster::{Cluster, Defect, Variant};
+use super::election_checks::{ElectionCounts, LossPattern};
+use super::schedule::{FOR_EVER_MS, Fault, FaultEvent, Schedule, Target};
+use super::topics::ELECTION_TOPICS;
+use super::{env_number, round_range};
+
+const SCHEDULES_PER_ROUND: u64 = 600;
+/// Most schedules that the search for a known defect takes. About one in a thousand shows each of its losses.
+const DEFECT_SCHEDULES_MAX: u64 = 15_000;
+const FAULTS_MIN: usize = 3;
+const FAULTS_MAX: usize = 9;
+/// The faults hit the brokers that have replicas.
+const BROKERS_WITH_REPLICAS: usize = 3;
+/// The longest gap before a fault is one of these.
+const GAPS_MS: [usize; 8] = [200, 3_000, 3_000, 6_000, 6_000, 12_000, 20_000, 45_000];
+/// A fault ends within a session, within the limit of a follower's lag, or within a minute.
+const DURATIONS_MS: [i64; 6] = [2_000, 5_000, 12_000, 20_000, 35_000, 50_000];
+/// In one of this many schedules, some faults and gaps last longer than a minute or than the longest wait.
+const SCHEDULES_PER_LONG_ONE: usize = 6;
+const LONG_DURATIONS_MS: [i64; 4] = [80_000, 150_000, 400_000, FOR_EVER_MS];
+const LONG_GAP_MS: usize = 120_000;
+
+/// The faults that make a replica fall behind, and how long they last at the start of a schedule.
+const FIRST_FAULTS: [Fault; 4] =
+    [Fault::CutFromPeers, Fault::CutFromPeers, Fault::Lag, Fault::NetworkLoss];
+const FIRST_FAULT_MS: i64 = 35_000;
+/// The longest gap before a fault hits the next leader.
+const SUCCESSOR_GAP_MS: usize = 8_000;
+/// The longest retention time and the longest delay of the operator, in the schedules that have one.
+const RETENTION_MS_MAX: usize = 8_000;
+const OPERATOR_DELAY_MS_MAX: usize = 8_000;
+
+/// The kinds of faults, each with its highest weight. A schedule has a third of them.
+const KINDS: [(&[Fault], usize); 12] = [
+    (&[Fault::Crash], 6),
+    (&[Fault::PowerLoss], 6),
+    (&[Fault::NetworkLoss, Fault::Pause, Fault::Restart, Fault::Firewall], 3),
+    (&[Fault::CutFromPeers, Fault::CutFromPeers, Fault::Lag], 5),
+    (&[Fault::NewDisk, Fault::HostReplaced], 1),
+    (&[Fault::DirectoryFailure, Fault::DirectoryReplacement], 2),
+    (&[Fault::Outage, Fault::OutageWithNewDisk], 1),
+    (&[Fault::Retention, Fault::Retention, Fault::DeleteRecords], 4),
+    (&[Fault::UncleanElection, Fault::ElectCommand, Fault::ElectCommandWithBroker], 4),
+    (&[Fault::QueryErrors, Fault::QueriesHang, Fault::LaterFirewallRule], 2),
+    (&[Fault::Failover], 2),
+    (&[Fault::Unregistration], 1),
+];
+
+impl Schedule {
+    /// The random schedule with this number.
+    fn for_elections(number: u64) -> Self {
+        let random = RandomSource::seeded(number);
+        let mut schedule = Self::single_fault(number, Fault::Crash);
+        schedule.events = draw_events(&random, schedule.events[0].at_ms);
+        let is_directory_fault = |event: &FaultEvent| {
+            matches!(event.fault, Fault::DirectoryFailure | Fault::DirectoryReplacement)
+        };
+        schedule.directory_count = 1 + usize::from(schedule.events.iter().any(is_directory_fault));
+        schedule.can_query = random.below(10) != 0;
+        schedule.has_pauses = random.below(4) != 0;
+        let sometimes = |ms_max| (random.below(3) == 0).then(|| random.below(ms_max) as i64);
+        schedule.retention_ms = sometimes(RETENTION_MS_MAX);
+        schedule.operator_delay_ms = sometimes(OPERATOR_DELAY_MS_MAX);
+        schedule.topics = &ELECTION_TOPICS;
+        schedule.replay_option = "--schedule";
+        schedule
+    }
+}
+
+fn draw_events(random: &RandomSource, mut at_ms: i64) -> Vec<FaultEvent> {
+    let mut kinds = vec![KINDS[0].0; 2];
+    for (faults, weight_max) in KINDS.into_iter().filter(|_| random.below(3) == 0) {
+        kinds.extend(std::iter::repeat_n(faults, 1 + random.below(weight_max)));
+    }
+    let is_long = random.below(SCHEDULES_PER_LONG_ONE) == 0;
+    let is_rare = |one_of| is_long && random.below(one_of) == 0;
+    let mut events = Vec::new();
+    if random.below(2) == 0 {
+        let (fault, broker) = (pick(random, &FIRST_FAULTS), random.below(BROKERS_WITH_REPLICAS));
+        events.push(FaultEvent {
+            at_ms,
+            fault,
+            broker,
+            target: Target::Broker,
+            duration_ms: FIRST_FAULT_MS,
+        });
+    }
+    for _ in 0..FAULTS_MIN + random.below(FAULTS_MAX - FAULTS_MIN + 1) {
+        let repeated =
+            events.last().filter(|it| it.target == Target::Leader && random.below(2) == 0);
+        let (fault, target, gap_ms_max) = match repeated {
+            Some(event) => (event.fault, Target::Leader, SUCCESSOR_GAP_MS),
+            None => (
+                pick(random, pick(random, &kinds)),
+                pick(random, &[Target::Broker, Target::Leader, Target::Leader]),
+                if is_rare(4) { LONG_GAP_MS } else { pick(random, &GAPS_MS) },
+            ),
+        };
+        at_ms += random.below(gap_ms_max) as i64;
+        let durations = if is_rare(3) { &LONG_DURATIONS_MS[..] } else { &DURATIONS_MS };
+        let duration_ms = match pick(random, durations) {
+            FOR_EVER_MS if !fault.can_last_for_ever() => LONG_DURATIONS_MS[0],
+            duration_ms => duration_ms,
+        };
+        let broker = random.below(BROKERS_WITH_REPLICAS);
+        events.push(FaultEvent { at_ms, fault, broker, target, duration_ms });
+    }
+    events
+}
+
+fn pick<T: Copy>(random: &RandomSource, values: &[T]) -> T {
+    values[random.below(values.len())]
+}
+
+#[test]
+fn random_elections_are_never_worse_than_kafkas() {
+    let rounds = round_range();
+    let only_number = env_number("YAKT_SIM_SCHEDULE");
+    let all_numbers = rounds.start * SCHEDULES_PER_ROUND..rounds.end * SCHEDULES_PER_ROUND;
+    let numbers = only_number.map_or(all_numbers, |number| number..number + 1);
+    let (mut counts, mut failures) = (ElectionCounts::default(), Vec::new());
+    for number in numbers.clone() {
+        let schedule = Schedule::for_elections(number);
+        let cluster = Cluster::run(&schedule, Variant::Product);
+        counts.add(cluster.checks.election_counts);
+        if let Some(text) = cluster.failure_text(&schedule) {
+            println!("{text}\n");
+            failures.push((number, cluster.checks.violations[0].0));
+        }
+    }
+    println!("schedules {numbers:?}: {counts:#?}");
+    assert!(failures.is_empty(), "these schedules violate an invariant: {failures:?}");
+    let has_differences = counts.saves_records > 0 && counts.long_waits > 0;
+    assert!(only_number.is_some() || has_differences, "{counts:?}");
+}
+
+#[test]
+fn random_schedules_find_the_losses_of_the_highest_epoch_and_offset() {
+    let mut missing = BTreeSet::from([LossPattern::EpochWithoutRecords, LossPattern::ExpiredLog]);
+    let variant = Variant::Defective(Defect::ElectsHighestEpoch);
+    // The search skips the schedules that take long, and those without a comparison or without idle partitions.
+    let mut schedules = (0..DEFECT_SCHEDULES_MAX).map(Schedule::for_elections).filter(|schedule| {
+        let is_short = schedule.events.iter().all(|it| DURATIONS_MS.contains(&it.duration_ms));
+        is_short && schedule.can_query && schedule.has_pauses
+    });
+    let is_found = schedules.any(|schedule| {
+        let checks = Cluster::run(&schedule, variant).checks;
+        missing.retain(|pattern| !checks.loss_patterns.contains(pattern));
+        missing.is_empty()
+    });
+    assert!(is_found, "no schedule shows {missing:?}");
+}

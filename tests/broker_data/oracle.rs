@@ -1,0 +1,145 @@
+//! Follows each partition without a leader, and knows whom Kafka would have elected, and since when. `election_checks` and
+//! `wait_checks` compare YAKt's decisions with that.
+
+use std::collections::BTreeMap;
+
+use yakt::ids::{BrokerEpoch, BrokerId};
+use yakt::image::{Image, Partition, PartitionView};
+
+use super::cluster::{BROKERS, Cluster};
+use super::kafka_election::{KafkaChoice, KafkaRule, is_acceptable, kafka_choice};
+use super::partition_log::PartitionLog;
+use super::replication::{PartitionKey, partition_key};
+use super::topics::TopicSpec;
+
+#[derive(Default)]
+pub(super) struct Oracle {
+    pub(super) outages: BTreeMap<PartitionKey, Outage>,
+    /// When each replica last left the ISR, in the time during which a controller was active.
+    isr_exits_ms: BTreeMap<(PartitionKey, BrokerId), i64>,
+    /// The broker that the current request removes from ELRs, by an unclean registration or by unregistering it.
+    pub(super) broker_leaving_elr: Option<BrokerId>,
+}
+
+/// The time from the loss of a leader to the next election.
+pub(super) struct Outage {
+    pub(super) began_at_ms: i64,
+    /// The broker epoch of the last leader at that time.
+    pub(super) last_leader_epoch: BrokerEpoch,
+    /// For each broker, how long before that time it left the ISR. Time without a controller does not count.
+    pub(super) out_of_sync_ms: [Option<i64>; BROKERS],
+    /// For each broker, its log start offset at that time. Retention continues after it has reported its log.
+    pub(super) start_offsets: [usize; BROKERS],
+    /// For each broker, its log when it last answered a query, with its broker epoch.
+    pub(super) reported_logs: [Option<(BrokerEpoch, PartitionLog)>; BROKERS],
+    pub(super) kafka_leader: Option<KafkaLeader>,
+}
+
+/// The leader that the partition would have in Kafka. It stays as long as it is acceptable.
+#[derive(Clone, Copy)]
+pub(super) struct KafkaLeader {
+    pub(super) choice: KafkaChoice,
+    pub(super) since_ms: i64,
+    /// Whether only an ElectLeaders request allows its election.
+    is_requested: bool,
+}
+
+impl Oracle {
+    /// The operator has got an error, and Kafka's controller might have failed before the election too.
+    pub(super) fn forget_requested_elections(&mut self) {
+        for outage in self.outages.values_mut() {
+            outage.kafka_leader.take_if(|leader| leader.is_requested);
+        }
+    }
+}
+
+impl Cluster {
+    /// Follows a change of a partition, and checks it if it is an election from outside the ISR.
+    pub(super) fn follow_partition_change(
+        &mut self,
+        image_before: &Image,
+        old_view: PartitionView<'_>,
+        new_view: PartitionView<'_>,
+    ) {
+        let key = partition_key(old_view);
+        for id in old_view.isr().iter().filter(|id| !new_view.is_in_sync(**id)) {
+            self.oracle
+                .isr_exits_ms
+                .insert((key, *id), self.now_ms - self.time_without_controller_ms);
+        }
+        let has_successor = new_view.leader().is_some_and(|id| old_view.is_in_sync(id))
+            || self.checks.is_leader_changing_isr;
+        if old_view.leader().is_some() && has_successor {
+            return;
+        }
+        let mut old_partition = old_view.to_owned();
+        let outage = self.oracle.outages.remove(&key);
+        let outage = outage.unwrap_or_else(|| self.begin_outage(image_before, &old_partition));
+        if new_view.leader().is_none() {
+            self.oracle.outages.insert(key, outage);
+        } else {
+            old_partition.elr.retain(|id| Some(*id) != self.oracle.broker_leaving_elr);
+            self.check_against_kafka(image_before, &old_partition, new_view, &outage);
+        }
+    }
+
+    /// Notes whom Kafka would elect now. `is_requested`: an unclean ElectLeaders has arrived.
+    pub(super) fn note_kafka_choices(&mut self, is_requested: bool) {
+        let (image, since_ms) = (&self.image, self.now_ms);
+        self.oracle.outages.retain(|key, outage| {
+            let Some(view) = image.partition(key.0, key.1) else { return false };
+            let partition = view.to_owned();
+            let elect = |allows_unclean, is_requested| {
+                let choice = kafka_choice(image, &partition, allows_unclean)?;
+                Some(KafkaLeader { choice, since_ms, is_requested })
+            };
+            outage.kafka_leader = (outage.kafka_leader)
+                .filter(|leader| is_acceptable(image, &partition, leader.choice.broker))
+                .or_else(|| elect(TopicSpec::of(view).is_unclean, false))
+                .or_else(|| elect(is_requested, true));
+            true
+        });
+    }
+
+    /// Notes that this broker has answered a query for its log.
+    pub(super) fn note_reported_log(&mut self, id: BrokerId, key: PartitionKey) {
+        let log = self.brokers[id.0 as usize].disk.logs.get(&key).cloned();
+        if let Some(outage) = self.oracle.outages.get_mut(&key) {
+            outage.reported_logs[id.0 as usize] = self.image.broker(id).map(|it| it.epoch).zip(log);
+        }
+    }
+
+    fn begin_outage(&self, image: &Image, partition: &Partition) -> Outage {
+        let key = (partition.topic_id, partition.index);
+        let out_of_sync_ms = |index: usize| {
+            let id = BrokerId(index as i32);
+            let exit_ms = self.oracle.isr_exits_ms.get(&(key, id));
+            let ms = exit_ms.map(|exit_ms| self.now_ms - self.time_without_controller_ms - exit_ms);
+            if partition.isr.contains(&id) { Some(0) } else { ms }
+        };
+        let start_offset = |index: usize| {
+            self.brokers[index].disk.logs.get(&key).map_or(0, |log| log.start_offset)
+        };
+        let last_leader = partition.leader.and_then(|id| image.broker(id));
+        Outage {
+            began_at_ms: self.now_ms,
+            last_leader_epoch: last_leader.map_or(-1, |broker| broker.epoch),
+            out_of_sync_ms: std::array::from_fn(out_of_sync_ms),
+            start_offsets: std::array::from_fn(start_offset),
+            reported_logs: Default::default(),
+            kafka_leader: None,
+        }
+    }
+}
+
+impl KafkaLeader {
+    /// Whether Kafka elects it because it was the last leader.
+    pub(super) fn is_last_leader(&self) -> bool {
+        matches!(self.choice.rule, KafkaRule::Isr | KafkaRule::LastKnownLeader)
+    }
+
+    /// A choice that Kafka makes at this moment.
+    pub(super) fn new(choice: KafkaChoice, now_ms: i64) -> Self {
+        Self { choice, since_ms: now_ms, is_requested: false }
+    }
+}
