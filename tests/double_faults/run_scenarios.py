@@ -15,7 +15,7 @@ from results import Result, result_path
 from scenarios import SCENARIOS, Scenario, select
 from workload import ASSIGNMENT, TOPICS, Writer
 
-from harness import moves_cluster, network
+from harness import moves_cluster
 from harness.namespaces import Net
 from harness.progress import note, until
 from harness.stock import ON_YAKT, StockCluster
@@ -28,14 +28,7 @@ BROKER = DEFAULTS | moves_cluster.BROKER | {"auto.create.topics.enable": "false"
 
 
 def start_cluster(cluster: StockCluster) -> None:
-    """Moves the nodes from the loopback address to their hosts, and starts them."""
-    for addresses in (cluster.controller_addresses, cluster.broker_addresses):
-        for id, address in addresses.items():
-            host = hosts.broker_host(id) if id in cluster.broker_addresses else hosts.CONTROLLER_HOST
-            addresses[id] = address.replace("127.0.0.1", network.address(host))
-            cluster.command_prefixes[id] = hosts.command_prefix(host)
-    cluster.at_controllers = ",".join(cluster.controller_addresses.values())
-    cluster.at_brokers = ",".join(cluster.broker_addresses.values())
+    hosts.move_to_hosts(cluster)
     cluster.add_controllers(**CONTROLLER)
     for id in cluster.broker_addresses:
         cluster.add_broker(id, wait=False, **BROKER)

@@ -314,14 +314,9 @@ def start_cluster(cluster: StockCluster) -> None:
     library, orders = Path(RUN, "hanging_disk.so"), Path(RUN, "hanging-folder")
     subprocess.run(["cc", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("hanging_disk.c")], check=True)
     orders.write_bytes(bytes(ORDERS_BYTES))
-    for addresses in (cluster.controller_addresses, cluster.broker_addresses):
-        for id, address in addresses.items():
-            host = hosts.broker_host(id) if id in RACKS else hosts.CONTROLLER_HOST
-            addresses[id] = address.replace("127.0.0.1", network.address(host))
-            preload = ["env", f"LD_PRELOAD={library}", f"HANGING_FOLDER={orders}"] if id in RACKS else []
-            cluster.command_prefixes[id] = [*hosts.command_prefix(host), *preload]
-    cluster.at_controllers = ",".join(cluster.controller_addresses.values())
-    cluster.at_brokers = ",".join(cluster.broker_addresses.values())
+    hosts.move_to_hosts(cluster)
+    for id in RACKS:
+        cluster.command_prefixes[id] += ["env", f"LD_PRELOAD={library}", f"HANGING_FOLDER={orders}"]
     cluster.add_controllers(**SETTINGS)
     for id, rack in RACKS.items():
         cluster.add_broker(id, wait=False, broker_rack=rack, metadata_log_dir=metadata_dir(cluster, id), **SETTINGS)
