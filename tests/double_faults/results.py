@@ -60,6 +60,10 @@ def print_table(table: list[tuple[Scenario, dict[str, Result | None]]], subjects
     for scenario, results in table:
         cells = [it.cells() if it else ["-"] * len(measures) for it in results.values()]
         rows.append([scenario.name, *(cell for pair in zip(*cells) for cell in pair)])
+    print_columns(rows)
+
+
+def print_columns(rows: list[list[str]]) -> None:
     widths = [max(map(len, column)) for column in zip(*rows)]
     for row in rows:
         print("  ".join(cell.ljust(width) for cell, width in zip(row, widths)).rstrip())
