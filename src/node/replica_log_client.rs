@@ -152,6 +152,7 @@ async fn fetch_epochs(client: &mut KafkaClient, searches: &mut [Search]) -> Resu
                 epoch: it.diverging_epoch.epoch,
                 end_offset: it.diverging_epoch.end_offset,
                 log_start_offset: it.log_start_offset,
+                high_watermark: it.high_watermark,
             };
             let result = (ResponseError::try_from_code(it.error_code), diverging_epoch);
             results.insert((topic.topic_id, it.partition_index), result);

@@ -124,7 +124,7 @@ impl Candidates<'_> {
             .unwrap_or(choice)
     }
 
-    /// Whether this replica has all records of Kafka's choice that the partition has not dropped, and more. Equal logs
+    /// Whether this replica has all records of Kafka's choice that may have been acknowledged, and more. Equal logs
     /// suffice if Kafka's choice has failed again.
     fn can_replace(&self, candidate: &Candidate<'_>, choice: &Candidate<'_>) -> bool {
         let is_longer = candidate.log.zip(choice.log).is_some_and(|(log, choice_log)| {

@@ -148,7 +148,11 @@ impl ReplicaLogs {
                     has_epoch_at_start: false,
                     end_offset: offset,
                     last_epoch: epoch,
-                    earlier_epochs: query.compared_epoch.map(|it| (it, None)).into_iter().collect(),
+                    earlier_epochs: query
+                        .compared_epoch
+                        .map(|it| (it, Default::default()))
+                        .into_iter()
+                        .collect(),
                 }),
                 LogAnswer::NotReady(reason) | LogAnswer::Failed(reason) => {
                     Err(QueryFailure::failed(reason))

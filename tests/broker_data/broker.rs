@@ -219,7 +219,12 @@ impl Cluster {
         self.oracle.broker_leaving_elr = disk.clean_shutdown_epoch.is_none().then_some(*id);
         let response = self.send_request(erase(request), 4);
         self.oracle.broker_leaving_elr = None;
-        let response = response?.downcast::<BrokerRegistrationResponse>().unwrap();
+        let Some(response) = response else {
+            // It already replays the metadata, and reports its directories with the epoch of its predecessor.
+            self.apply_assignments(index, &self.image.clone());
+            return None;
+        };
+        let response = response.downcast::<BrokerRegistrationResponse>().unwrap();
         let broker = &mut self.brokers[index];
         broker.crash_sightings_ms.insert(response.broker_epoch, None);
         broker.disk.clean_shutdown_epoch = None;

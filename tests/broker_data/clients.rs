@@ -23,6 +23,8 @@ pub(super) struct Clients {
     histories: Vec<RecordHistory>,
     /// The records that were produced until then have expired.
     expired_until_ms: i64,
+    /// The DeleteRecords requests without a response: the broker that has got each, and the new log start offset.
+    pending_deletions: BTreeMap<PartitionKey, (usize, usize)>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -32,6 +34,8 @@ struct RecordHistory {
     acknowledged_in: Option<Epoch>,
     /// Whether retention or DeleteRecords has deleted it on some replica.
     is_deleted: bool,
+    /// Whether a DeleteRecords for it has succeeded.
+    is_purged: bool,
 }
 
 impl Clients {
@@ -49,6 +53,10 @@ impl Clients {
     /// Whether the record is acknowledged, and not deleted.
     pub(super) fn must_keep(&self, record: &LogRecord) -> bool {
         self.acknowledged_in(record).is_some() && !self.histories[record.id].is_deleted
+    }
+
+    pub(super) fn is_purged(&self, record: &LogRecord) -> bool {
+        self.histories[record.id].is_purged
     }
 
     fn note_deleted(&mut self, records: &[LogRecord]) {
@@ -86,8 +94,35 @@ impl Cluster {
             {
                 log.advance_start_offset(log.high_watermark / divisor);
                 self.clients.note_deleted(&log.records[..log.start_offset]);
+                let deletion = partition.leader().map(|id| (id.0 as usize, log.start_offset));
+                self.clients
+                    .pending_deletions
+                    .extend(deletion.map(|it| (partition_key(partition), it)));
             }
         }
+    }
+
+    /// A leader responds to DeleteRecords when all replicas that are unfenced in its metadata have deleted the records.
+    pub(super) fn complete_deletions(&mut self) {
+        let Clients { pending_deletions, histories, .. } = &mut self.clients;
+        pending_deletions.retain(|key, (index, offset)| {
+            let leader = &self.brokers[*index];
+            let Some(image) = leader.process.as_ref().map(|it| &it.image) else { return false };
+            let partition =
+                image.partition(key.0, key.1).filter(|it| it.leader() == Some(leader.id));
+            let Some((partition, log)) = partition.zip(leader.disk.online_log(*key)) else {
+                return false;
+            };
+            let is_complete = partition.replicas().iter().all(|id| {
+                let log = self.brokers[id.0 as usize].disk.logs.get(key);
+                image.broker(*id).is_none_or(|it| it.fenced)
+                    || log.is_some_and(|it| it.start_offset >= *offset)
+            });
+            for record in log.records.iter().take(*offset).filter(|_| is_complete) {
+                histories[record.id].is_purged = true;
+            }
+            !is_complete
+        });
     }
 
     /// All records reach the retention time. A broker that does not run deletes them at its next check.

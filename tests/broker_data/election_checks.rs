@@ -7,7 +7,7 @@ use yakt::image::{Image, Partition, PartitionView};
 use yakt::rules::maintenance::demotions::Demotions;
 
 use super::checks::{Invariant, partition_name};
-use super::cluster::Cluster;
+use super::cluster::{Cluster, SESSION_TIMEOUT_MS};
 use super::kafka_election::{KafkaRule, is_acceptable, kafka_choice};
 use super::oracle::{KafkaLeader, Outage};
 use super::partition_log::{PartitionLog, common_prefix_length};
@@ -108,6 +108,10 @@ impl Cluster {
         }
         match choice {
             Some(choice) if choice.broker == leader => {}
+            // Kafka's rule now gives the same leader, because the last leader has returned during the comparison.
+            Some(choice) if current_choice.is_some_and(|it| it.broker == leader) => {
+                findings.extend(self.find_lost_record(&election, choice.broker))
+            }
             Some(choice) => findings.extend(self.compare_logs(&election, choice.broker)),
             // Kafka would elect one of these when it returns.
             None => {
@@ -177,9 +181,34 @@ impl Cluster {
         let deleted_end = (kafka_log.start_offset)
             .min(election.outage.start_offsets[choice.0 as usize])
             .min(common_prefix_length(&log.records, &kafka_log.records));
-        let returned_count = deleted_end.saturating_sub(log.start_offset);
+        // Each broker applies retention on its own. So a replica that was in sync until the outage may keep records that it
+        // has never deleted, unless a DeleteRecords for them has succeeded.
+        let out_of_sync_ms = election.outage.out_of_sync_ms[election.leader.0 as usize];
+        let was_in_sync = out_of_sync_ms.is_some_and(|ms| ms <= SESSION_TIMEOUT_MS);
+        let is_returning = |offset: &usize| {
+            !was_in_sync
+                || log.first_offset_with_epoch().is_none_or(|first| *offset < first)
+                || self.clients.is_purged(&log.records[*offset])
+        };
+        let returned_count = (log.start_offset..deleted_end).filter(is_returning).count();
         let text = format!("it has {returned_count} records that broker {} has deleted", choice.0);
         (returned_count > 0).then_some((Invariant::DeletedRecordsStayDeleted, text))
+    }
+
+    /// A record of an earlier choice that the new leader lacks, and that no unclean election has dropped before.
+    fn find_lost_record(
+        &self,
+        election: &Election<'_>,
+        choice: BrokerId,
+    ) -> Option<(Invariant, String)> {
+        let [log, kafka_log] = [election.leader, choice].map(|id| self.log_of(id, election.key()));
+        let is_lost = kafka_log.records_missing_in(&log).any(|record| {
+            self.clients.must_keep(record)
+                && self.checks.is_still_acknowledged(election.key(), record)
+        });
+        let text =
+            format!("it lacks acknowledged records of broker {}, an earlier choice", choice.0);
+        is_lost.then_some((Invariant::KeepsKafkasRecords, text))
     }
 
     /// Whether the new leader has no record and no offset that Kafka's choice lacks. A choice that has failed unnoticed does not

@@ -110,14 +110,18 @@ impl Cluster {
             .filter(|_| can_answer)
             .ok_or_else(|| QueryFailure::failed("an error"))?;
         let log_start_offset = log.start_offset as i64;
-        let mut search = LogSearch::new(query, log.end_offset() as i64);
+        let high_watermark = log.high_watermark as i64;
+        let start = (log_start_offset, log.epoch_at_start());
+        let mut search = LogSearch::new(query, start, log.end_offset() as i64);
         while let Some(epoch) = search.next_epoch() {
             search.note_response(log.end_offset_for(epoch).map(|(epoch, end_offset)| {
-                DivergingEpoch { epoch, end_offset: end_offset as i64, log_start_offset }
+                DivergingEpoch {
+                    epoch,
+                    end_offset: end_offset as i64,
+                    log_start_offset,
+                    high_watermark,
+                }
             }));
-        }
-        if search.needs_start_offset() {
-            search.note_start_offset(log_start_offset);
         }
         Ok(search.into_log())
     }

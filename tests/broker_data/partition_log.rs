@@ -81,6 +81,14 @@ impl PartitionLog {
         self.epochs.first().map(|(_, start)| *start)
     }
 
+    /// The epoch that ListOffsets returns with the log start offset.
+    pub(super) fn epoch_at_start(&self) -> Option<Epoch> {
+        self.epochs
+            .first()
+            .filter(|(_, start)| *start <= self.start_offset)
+            .map(|(epoch, _)| *epoch)
+    }
+
     /// The highest epoch of the cache up to this one, and where it ends (`LeaderEpochFileCache.endOffsetFor`). `None` if the
     /// cache has neither this epoch nor a later one.
     pub(super) fn end_offset_for(&self, epoch: Epoch) -> Option<(Epoch, usize)> {

@@ -93,6 +93,7 @@ impl Cluster {
                 self.run_leader_round(index, partition, &images);
             }
         }
+        self.complete_deletions();
     }
 
     /// Creates the logs of new replicas, and deletes those that were reassigned. The logs of a deleted topic stay until
@@ -295,6 +296,8 @@ impl Cluster {
     }
 
     fn broker_epoch(&self, index: usize) -> i64 {
-        self.brokers[index].process.as_ref().and_then(|process| process.epoch).unwrap_or(-1)
+        let broker = &self.brokers[index];
+        let epoch = broker.process.as_ref().and_then(|process| process.epoch);
+        epoch.or_else(|| Some(self.image.broker(broker.id)?.epoch)).unwrap_or(-1)
     }
 }

@@ -193,9 +193,6 @@ class Faults:
         """Adds it to all partitions, and returns when it is in sync."""
         self.write_reassignment({partition: [*old, broker] for partition, old in self.replicas().items()})
         self.reassign(FAST_THROTTLE)
-        self.await_in_sync(broker)
-
-    def await_in_sync(self, broker: int) -> None:
         for topic in self.topics:
             until(
                 f"broker {broker} is in sync in {topic}",

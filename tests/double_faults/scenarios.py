@@ -26,8 +26,6 @@ REPLACE_2 = "start 1, await_start 1, await_fencing 2, sleep 2, new_disk 2, start
 # The next controller begins all sessions together. The broker that it fences last is the last leader of all partitions.
 OUTAGE = "cut_power, start_controllers, sleep 11"
 START_BOTH = "start 1, start 2, await_start 1, await_start 2"
-# A leader that stops can keep records that nobody has fetched. No other log contains its log then, so Kafka's choice may lead.
-STOP_1_AS_FOLLOWER = "stop 1, start 1, await_start 1, await_in_sync 1, stop 1"
 
 SCENARIOS = [
     Scenario("crash", "kill -9 of broker 1, and no other fault", "crash 1, await_fencing 1, start 1"),
@@ -169,8 +167,7 @@ SCENARIOS = [
     Scenario(
         "unclean-election",
         "with three replicas broker 1 stops; all lose power; brokers 1 and 2 return, and get an unclean election",
-        f"add_replica 3, {STOP_1_AS_FOLLOWER}, sleep 3, {OUTAGE}, {START_BOTH}, "
-        "elect_uncleanly, new_disk 3, start 3",
+        f"add_replica 3, stop 1, sleep 6, {OUTAGE}, {START_BOTH}, elect_uncleanly, new_disk 3, start 3",
         brokers=3,
     ),
     Scenario(

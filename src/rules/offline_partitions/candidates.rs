@@ -30,6 +30,8 @@ pub(super) struct Candidate<'a> {
     pub(super) is_last_leader: bool,
     /// Whether its log is the beginning of the last leader's log: it was that leader, or has copied a record of its epoch.
     follows_last_leader: bool,
+    /// Whether all elections since its last record were clean, so that the last leader had all its acknowledged records.
+    has_only_clean_successors: bool,
     /// Its log, if it runs and has answered. The answer of the last leader also holds while it is down.
     pub(super) log: Option<&'a ReplicaLog>,
     /// Whether it runs and can be queried, and a comparison lacks one of its answers.
@@ -75,6 +77,9 @@ impl<'a> Candidates<'a> {
                 is_last_leader,
                 follows_last_leader: (is_last_leader && !has_new_directory)
                     || log.is_some_and(|it| it.last_epoch == Some(partition.leader_epoch - 1)),
+                has_only_clean_successors: (candidates.history())
+                    .zip(log.and_then(|it| it.last_epoch))
+                    .is_some_and(|(history, epoch)| history.is_clean_after(partition, epoch)),
                 log,
                 is_answer_expected: can_query
                     && is_running
@@ -140,13 +145,16 @@ impl Candidate<'_> {
         self.log.zip(other.log).is_some_and(|(log, other_log)| log.contains(other_log))
     }
 
-    /// Whether this replica has more of the last leader's log than the other one. Whatever else the other one has was not
-    /// in that log, so the partition had dropped it.
+    /// Whether this replica has more of the last leader's log than the other one, and whatever else the other one has was
+    /// never acknowledged. Every leader after a clean election has all committed records.
     pub(super) fn supersedes(&self, other: &Candidate<'_>) -> bool {
-        let logs = self.log.zip(other.log).filter(|_| self.follows_last_leader);
-        logs.is_some_and(|(log, other_log)| match other.follows_last_leader {
-            true => log.end_offset > other_log.end_offset,
-            false => other_log.last_epoch.is_some() && log.last_epoch > other_log.last_epoch,
+        self.log.zip(other.log).is_some_and(|(log, other_log)| {
+            if self.follows_last_leader && other.follows_last_leader {
+                return log.end_offset > other_log.end_offset;
+            }
+            other.has_only_clean_successors
+                && log.last_epoch > other_log.last_epoch
+                && (self.follows_last_leader || log.has_committed_after(other_log))
         })
     }
 }

@@ -26,7 +26,9 @@ use crate::rules::{BrokerChangePlan, Decision, broker_changes, periodic_tasks};
 pub(super) enum Replica {
     /// It has a log with this start offset, and with these epochs, each with its end offset.
     Log(i64, &'static [(Epoch, i64)]),
-    /// The same, after it has forgotten a deletion of records.
+    /// The same, and it knows that all its records are committed.
+    CommittedLog(i64, &'static [(Epoch, i64)]),
+    /// The same as `Log`, after it has forgotten a deletion of records.
     LogWithOldStart(i64, &'static [(Epoch, i64)]),
     /// It has a log without records and epochs at this offset.
     Empty(i64),
@@ -197,14 +199,19 @@ impl Outage {
 impl Replica {
     fn answer(self, query: &LogQuery) -> Option<QueryResult> {
         let (log_start_offset, epochs) = match self {
-            Self::Log(start, epochs) | Self::LogWithOldStart(start, epochs) => (start, epochs),
+            Self::Log(start, epochs)
+            | Self::CommittedLog(start, epochs)
+            | Self::LogWithOldStart(start, epochs) => (start, epochs),
             Self::Empty(offset) => (offset, &[][..]),
             Self::Fails => return Some(Err(QueryFailure::failed("it responds with an error"))),
             Self::Refuses => return Some(Err(QueryFailure::refused("it has no listener"))),
             Self::Hangs => return None,
         };
-        let start_epoch = epochs.first().filter(|_| matches!(self, Self::Log(..))).map(|it| it.0);
+        let start_epoch =
+            epochs.first().filter(|_| !matches!(self, Self::LogWithOldStart(..))).map(|it| it.0);
         let end_offset = epochs.last().map_or(log_start_offset, |it| it.1);
+        let is_committed = matches!(self, Self::CommittedLog(..));
+        let high_watermark = if is_committed { end_offset } else { log_start_offset };
         let mut search = LogSearch::new(query, (log_start_offset, start_epoch), end_offset);
         while let Some(requested) = search.next_epoch() {
             let (epoch, end_offset) = epochs
@@ -212,7 +219,7 @@ impl Replica {
                 .rfind(|(epoch, _)| *epoch <= requested)
                 .map_or((requested, log_start_offset), |it| *it);
             let is_in_range = epochs.last().is_some_and(|(last, _)| requested <= *last);
-            let response = DivergingEpoch { epoch, end_offset, log_start_offset };
+            let response = DivergingEpoch { epoch, end_offset, log_start_offset, high_watermark };
             search.note_response(is_in_range.then_some(response));
         }
         Some(Ok(search.into_log()))

@@ -1,4 +1,6 @@
-use super::outage_fixture::Replica::{self, Empty, Fails, Hangs, Log, LogWithOldStart, Refuses};
+use super::outage_fixture::Replica::{
+    self, CommittedLog, Empty, Fails, Hangs, Log, LogWithOldStart, Refuses,
+};
 use super::outage_fixture::{Outage, with_outage, with_partition};
 use super::*;
 use crate::ids::ConfigResource;
@@ -29,7 +31,7 @@ fn set_isr(outage: &mut Outage, isr: &[i32]) {
 
 #[test]
 fn last_leader_is_replaced_only_with_proof() {
-    let cases: [([Replica; 3], i32); 15] = [
+    let cases: [([Replica; 3], i32); 16] = [
         // A tie goes to Kafka's choice.
         ([FULL, FULL, FULL], 3),
         ([Empty(0), Empty(0), Empty(0)], 3),
@@ -52,6 +54,7 @@ fn last_leader_is_replaced_only_with_proof() {
         ([Log(90, &[(0, 150)]), FULL, Log(100, &[(0, 120)])], 1),
         // Retention has deleted all that the last leader has kept.
         ([SHORT, Log(500, &[(2, 900)]), SHORT], 2),
+        ([SHORT, CommittedLog(500, &[(1, 900)]), SHORT], 2),
         ([SHORT, Log(500, &[(1, 900)]), SHORT], 3),
     ];
     for (logs, leader) in cases {
@@ -437,11 +440,13 @@ fn only_replica_leads_with_a_new_disk() {
 
 #[test]
 fn unclean_election_replaces_the_first_replica_only_with_proof() {
-    let cases: [([Replica; 2], i32); 7] = [
+    let cases: [([Replica; 2], i32); 8] = [
         ([FULL, FULL], 1),
         ([SHORT, FULL], 2),
-        // Broker 3 may have acknowledged the tail of broker 1, unless broker 2 has copied a record from it.
+        // Broker 3 may have acknowledged the tail of broker 1, unless broker 2 has a committed record instead, or has
+        // copied one from broker 3.
         ([FULL, Log(0, &[(0, 50), (1, 200)])], 1),
+        ([FULL, CommittedLog(0, &[(0, 50), (1, 200)])], 2),
         ([FULL, Log(0, &[(0, 50), (2, 60)])], 2),
         ([FULL, Empty(500)], 1),
         ([SHORT, Refuses], 1),
@@ -455,6 +460,20 @@ fn unclean_election_replaces_the_first_replica_only_with_proof() {
             assert_eq!(outage.view().leader(), Some(BrokerId(leader)), "{replicas:?}");
         });
     }
+}
+
+#[test]
+fn unclean_election_keeps_records_that_an_earlier_one_has_dropped() {
+    with_outage(|mut outage| {
+        outage.start(3, SHORT);
+        outage.elect(Some(3), true);
+        outage.fence(3);
+        outage.start(1, FULL);
+        outage.start(2, Log(0, &[(0, 50), (4, 60)]));
+        let plan = outage.elect(None, false);
+        assert_eq!(plan.leader, Some(1));
+        assert!(plan.text.starts_with("The log of broker 2 has other records"), "{plan:?}");
+    });
 }
 
 #[test]

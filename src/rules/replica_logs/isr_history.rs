@@ -38,6 +38,8 @@ struct PartitionHistory {
     leader_epoch: Epoch,
     /// The number of records so far that have raised the leader epoch.
     epoch_count: Epoch,
+    /// That number after the last unclean election.
+    unclean_epoch_count: Epoch,
     replicas: Vec<(BrokerId, IsrMembership)>,
     leader_loss: Option<Moment>,
     /// The last change of the replicas that can lead without an unclean election.
@@ -94,6 +96,7 @@ impl IsrHistory {
             let history = PartitionHistory {
                 leader_epoch: view.leader_epoch(),
                 epoch_count: 0,
+                unclean_epoch_count: 0,
                 replicas: view.replicas().iter().map(|id| (*id, initial_state(*id))).collect(),
                 leader_loss: None,
                 last_isr_change: None,
@@ -184,6 +187,12 @@ impl IsrHistory {
         ended_process.is_some() && ended_process >= self.processes.range(earlier).next_back()
     }
 
+    /// Whether the history shows the elections of all later leader epochs, and none of them was unclean.
+    pub(crate) fn is_clean_after(&self, partition: &Partition, epoch: Epoch) -> bool {
+        self.find(partition)
+            .is_some_and(|it| epoch >= it.leader_epoch - it.epoch_count + it.unclean_epoch_count)
+    }
+
     /// The last leader that Kafka would elect if no change of `min.insync.replicas` had erased it.
     pub(crate) fn last_leader(&self, partition: &Partition) -> Option<BrokerId> {
         let history = self.find(partition).filter(|it| it.is_elr_empty)?;
@@ -271,6 +280,9 @@ impl PartitionHistory {
         }
         if change.leader != NO_LEADER_CHANGE {
             self.epoch_count += 1;
+            if change.leader_recovery_state == 1 {
+                self.unclean_epoch_count = self.epoch_count;
+            }
             let is_offline = change.leader == NO_BROKER.0;
             self.leader_loss = is_offline.then(|| self.leader_loss.unwrap_or(moment));
         }

@@ -7,6 +7,7 @@
 
 use std::ops::Range;
 
+use super::replica_log::EarlierEpoch;
 use super::{LogQuery, ReplicaLog};
 use crate::ids::Epoch;
 
@@ -16,6 +17,7 @@ pub(crate) struct DivergingEpoch {
     pub(crate) epoch: Epoch,
     pub(crate) end_offset: i64,
     pub(crate) log_start_offset: i64,
+    pub(crate) high_watermark: i64,
 }
 
 /// The search in one log. It takes at most 34 requests.
@@ -70,7 +72,12 @@ impl LogSearch {
             // A log that begins with a later epoch responds with the requested one, and with its own start as the end.
             let own_epoch =
                 response.filter(|it| it.epoch == epoch && it.end_offset > self.log.start_offset);
-            self.log.earlier_epochs.insert(epoch, own_epoch.map(|it| it.end_offset));
+            let earlier_epoch = EarlierEpoch {
+                end_offset: own_epoch.map(|it| it.end_offset),
+                has_committed_successor: response
+                    .is_some_and(|it| it.end_offset < it.high_watermark),
+            };
+            self.log.earlier_epochs.insert(epoch, earlier_epoch);
             self.compared_epoch = None;
         } else if response.is_some() {
             self.log.last_epoch = Some(epoch);
@@ -90,7 +97,8 @@ mod tests {
     use super::*;
     use crate::rules::test_cluster::topic_id;
 
-    /// Searches a log from offset 50 to 300, with the epochs 3, 7 and 20 from the offsets 50, 100 and 200 on.
+    /// Searches a log from offset 50 to 300, with the epochs 3, 7 and 20 from the offsets 50, 100 and 200 on. The
+    /// records of epoch 20 are not committed.
     fn search(leader_epoch: Epoch, compared_epoch: Option<Epoch>) -> (ReplicaLog, usize) {
         let query = LogQuery { topic_id: topic_id("a"), index: 0, leader_epoch, compared_epoch };
         let (mut search, mut request_count) = (LogSearch::new(&query, (40, Some(3)), 300), 0);
@@ -106,6 +114,7 @@ mod tests {
                 epoch,
                 end_offset,
                 log_start_offset: 50,
+                high_watermark: 200,
             }));
             request_count += 1;
         }
@@ -124,7 +133,8 @@ mod tests {
     #[test]
     fn compared_epoch_has_an_end_only_if_the_log_has_its_records() {
         for (epoch, end) in [(2, None), (3, Some(100)), (5, None), (7, Some(200)), (21, None)] {
-            assert_eq!(search(30, Some(epoch)).0.earlier_epochs, [(epoch, end)].into());
+            let expected = EarlierEpoch { end_offset: end, has_committed_successor: epoch < 7 };
+            assert_eq!(search(30, Some(epoch)).0.earlier_epochs, [(epoch, expected)].into());
         }
     }
 }

@@ -20,8 +20,17 @@ pub(crate) struct ReplicaLog {
     /// The last leader epoch in the log. An epoch without records is forgotten at a restart, so a higher epoch does not
     /// show that a log has all acknowledged records.
     pub(crate) last_epoch: Option<Epoch>,
-    /// The end offsets of the earlier epochs that the broker was asked for; `None` if the log has no such records.
-    pub(crate) earlier_epochs: BTreeMap<Epoch, Option<i64>>,
+    /// The earlier epochs that the broker was asked for.
+    pub(crate) earlier_epochs: BTreeMap<Epoch, EarlierEpoch>,
+}
+
+/// What a log has of an epoch before its last one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct EarlierEpoch {
+    /// `None` if the log has no record of this epoch.
+    pub(crate) end_offset: Option<i64>,
+    /// Whether a record of a later epoch is below the high watermark.
+    pub(crate) has_committed_successor: bool,
 }
 
 impl ReplicaLog {
@@ -35,7 +44,13 @@ impl ReplicaLog {
         !other.has_records() || epoch_end.is_some_and(|end| end >= other.end_offset)
     }
 
-    /// The epoch that the broker must be asked for before [`contains`](Self::contains) can be true.
+    /// Whether this log has a committed record of a later epoch than the other one has.
+    pub(crate) fn has_committed_after(&self, other: &Self) -> bool {
+        let epoch = other.last_epoch.and_then(|epoch| self.earlier_epochs.get(&epoch));
+        epoch.is_some_and(|it| it.has_committed_successor)
+    }
+
+    /// The epoch that the broker must be asked for before this log can be compared with the other one.
     pub(crate) fn epoch_to_query(&self, other: &Self) -> Option<Epoch> {
         other.last_epoch.filter(|epoch| {
             other.has_records()
@@ -49,6 +64,6 @@ impl ReplicaLog {
         if self.last_epoch == Some(epoch) {
             return Some(self.end_offset);
         }
-        *self.earlier_epochs.get(&epoch)?
+        self.earlier_epochs.get(&epoch)?.end_offset
     }
 }
