@@ -159,6 +159,17 @@ def check_logs_without_leader(checks: Checks, has_restarted: bool) -> None:
     start = 0 if has_restarted else 5
     checks.expect_range(f"{when}, a log start of 5 that is not checkpointed", 1, "trimmed", start, 10)
     checks.expect_range(f"{when}, a follower that was fenced during DeleteRecords", 1, "missed", 0, 10)
+    address, partition = checks.replicas.address(1), checks.replicas.partition
+    checks.expect(
+        f"{when}, ListOffsets reports the epoch of the log start, unless a deletion is forgotten (start, epoch)",
+        [requests.list_start(address, partition(topic)) for topic in ("epochs", "trimmed")],
+        [(0, 1), (0, -1) if has_restarted else (5, 0)],
+    )
+    checks.expect(
+        f"{when}, Fetch reports the high watermark and the log start",
+        [requests.fetch_offsets(address, partition(topic), 0) for topic in ("uncommitted", "trimmed")],
+        [(10, 0), (10, start)],
+    )
 
 
 def check_clean_restart(checks: Checks) -> None:

@@ -77,20 +77,28 @@ def describe(address: str, topic: str) -> list[Partition]:
     return sorted(partitions, key=lambda it: it.index)
 
 
-def list_offset(
-    address: str, partition: Partition, timestamp: int, replica_id: int = DEBUGGING_REPLICA
-) -> tuple[int, int]:
-    """The error and the offset of ListOffsets, version 6."""
+def send_list_offsets(address: str, partition: Partition, timestamp: int, replica_id: int) -> Reader:
+    """The response of ListOffsets, version 6, from the error of the partition on."""
     topics = one_partition(partition, struct.pack(">iq", partition.leader_epoch, timestamp))
     answer = call(address, LIST_OFFSETS, 6, struct.pack(">ib", replica_id, 0) + topics)
     answer.take("i")
-    return skip_to_partition(answer).take("h8xq")
+    return skip_to_partition(answer)
 
 
-def fetch_diverging_epoch(
-    address: str, partition: Partition, last_fetched_epoch: int
-) -> tuple[int, tuple[int, int] | None]:
-    """The error and the diverging epoch, with its end offset, of a consumer's Fetch, version 13, at the highest offset."""
+def list_offset(
+    address: str, partition: Partition, timestamp: int, replica_id: int = DEBUGGING_REPLICA
+) -> tuple[int, int]:
+    """The error and the offset."""
+    return send_list_offsets(address, partition, timestamp, replica_id).take("h8xq")
+
+
+def list_start(address: str, partition: Partition) -> tuple[int, int]:
+    """The log start offset and its leader epoch."""
+    return send_list_offsets(address, partition, EARLIEST, DEBUGGING_REPLICA).take("10xqi")
+
+
+def send_fetch(address: str, partition: Partition, last_fetched_epoch: int) -> Reader:
+    """The response of a consumer's Fetch, version 13, at the highest offset, from the index of the partition on."""
     fields = struct.pack(">iiqiqi", partition.index, partition.leader_epoch, OFFSET_MAX, last_fetched_epoch, -1, 1)
     topics = array([partition.topic_id + array([fields + TAGS]) + TAGS])
     answer = call(
@@ -103,6 +111,19 @@ def fetch_diverging_epoch(
     assert answer.varint() == 2
     answer.take("16s")
     assert answer.varint() == 2
+    return answer
+
+
+def fetch_offsets(address: str, partition: Partition, last_fetched_epoch: int) -> tuple[int, int]:
+    """The high watermark and the log start offset in a response with a diverging epoch."""
+    return send_fetch(address, partition, last_fetched_epoch).take("6xq8xq")
+
+
+def fetch_diverging_epoch(
+    address: str, partition: Partition, last_fetched_epoch: int
+) -> tuple[int, tuple[int, int] | None]:
+    """The error, and the diverging epoch with its end offset."""
+    answer = send_fetch(address, partition, last_fetched_epoch)
     error = answer.take("4xh24x")
     assert answer.varint() <= 1, "the response has aborted transactions"
     answer.take("i")

@@ -44,6 +44,7 @@ ROWS = [
         "after a power loss the last leader lacks records; a replica returns within the limit",
         is_gain=True,
     ),
+    Row("earlier-start", "the same, and retention has deleted more from the last leader's log", is_gain=True),
     Row("replica-too-late", "after that power loss, the other replica of a partition stays down"),
     Row("new-disk", "the last leader has a new disk; the other replica returns after the limit", is_gain=True),
     Row("new-disk-at-once", "the same, but the last leader returns before its old session is over", is_gain=True),

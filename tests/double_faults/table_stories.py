@@ -203,8 +203,10 @@ def power_loss(replicas: Replicas) -> Results:
     topics = {frozenset(pair): "on-{}-{}".format(*pair) for pair in ((1, 2), (1, 3), (2, 3))}
     for pair, topic in topics.items():
         replicas.create(topic, sorted(pair))
+        replicas.create(f"rolled-{topic}", sorted(pair), segment_ms=1)
         for _ in range(10):
             replicas.write(topic, 10)
+            replicas.write(f"rolled-{topic}", 10)
     for controller in cluster.controllers.values():
         controller.kill()
     replicas.crash(*cluster.brokers)
@@ -218,11 +220,16 @@ def power_loss(replicas: Replicas) -> Results:
     saved, waiting = (topics[frozenset([last, id])] for id in (returning, absent))
     (segment,) = replicas.segments(last, saved)
     os.truncate(segment, segment.stat().st_size // 2)
+    # Its own retention has deleted the first segment, and the last one was not flushed.
+    first, *_, unflushed = replicas.segments(last, f"rolled-{saved}")
+    for file in [*first.parent.glob(f"{first.stem}.*"), *first.parent.glob(f"{unflushed.stem}.*")]:
+        file.unlink()
 
     replicas.start(last)
     deadline = time.monotonic() + LONG_WAIT_SECONDS + ELECTION_SECONDS
     replicas.start(returning)
     yield "replica-in-time", offline_and_lost(replicas, [saved])
+    yield "earlier-start", offline_and_lost(replicas, [f"rolled-{saved}"])
 
     counts = offline_and_lost(replicas, [waiting], deadline - time.monotonic())
     if ON_YAKT and replicas.partition(waiting).leader != NO_LEADER:
@@ -401,7 +408,11 @@ STORIES = [
     Story(stopped_broker, ["stopped-broker"], THREE_BROKERS),
     Story(lost_broker, ["needed-replica", "lost-broker", "expired-log", "purged-log"], TWO_BROKERS),
     Story(wrong_address, ["wrong-address"], TWO_BROKERS),
-    Story(power_loss, ["replica-in-time", "replica-too-late"], ClusterKind(3, {WAIT_KEY: LONG_WAIT_SECONDS * 1000})),
+    Story(
+        power_loss,
+        ["replica-in-time", "earlier-start", "replica-too-late"],
+        ClusterKind(3, {WAIT_KEY: LONG_WAIT_SECONDS * 1000}),
+    ),
     Story(partial(new_disk, "new-disk", within_session=False), ["new-disk"], SHORT_WAIT),
     Story(partial(new_disk, "new-disk-at-once", within_session=True), ["new-disk-at-once"], SHORT_WAIT),
     Story(reports_without_elr, ["reports-without-elr"], ClusterKind(2, LONG_SESSION, release="3.9")),
