@@ -155,7 +155,7 @@ impl RequestedElections<'_> {
         Ok(topics)
     }
 
-    fn elect_leader(&mut self, view: PartitionView<'_>) -> Result<PartitionChangeRecord, Refusal> {
+    fn elect_leader(&self, view: PartitionView<'_>) -> Result<PartitionChangeRecord, Refusal> {
         if !needs_election(view, self.election_type) {
             let text = "Leader election not needed for topic partition.";
             return Err(Refusal::new(ResponseError::ElectionNotNeeded, text));

@@ -299,10 +299,17 @@ impl Cluster {
         let others_failed_at_ms = partition.isr().iter().map(failed_at_ms).max()?;
         let later_by_ms = failed_at_ms(&departed_broker) - others_failed_at_ms;
         let broker = &self.brokers[departed_broker.0 as usize];
+        // Its next process has assigned the replica to a new directory before its registration.
+        let directory = partition.to_owned().directory(departed_broker);
+        let is_reassigned =
+            (self.image.broker(departed_broker).zip(directory)).is_some_and(|(it, id)| {
+                broker.disk.online_directories().contains(&id) && !it.log_dirs.contains(&id)
+            });
         if later_by_ms <= 0 {
             Some(LossCause::LastReplicaToFail)
         } else if broker.is_stopping
             || broker.disk.has_failed_directory()
+            || is_reassigned
             || !partition.replicas().contains(&departed_broker)
         {
             Some(LossCause::OrderlyDeparture)

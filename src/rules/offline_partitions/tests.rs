@@ -216,7 +216,8 @@ fn restarts_and_failovers_do_not_extend_the_wait() {
 
 #[test]
 fn replica_that_cannot_save_records_is_not_awaited() {
-    let faults: [(&str, fn(&mut Outage)); 4] = [
+    type Fault = fn(&mut Outage);
+    let faults: [(&str, Fault); 4] = [
         ("it left the ISR long ago", |outage| {
             outage.fence(2);
             assert_eq!(outage.leader_after(70_000), Some(1));
