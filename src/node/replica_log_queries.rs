@@ -2,12 +2,13 @@
 //! no request while all partitions have leaders. Each broker is asked on its own, so a silent one delays no other.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::stream::FuturesUnordered;
-use tokio::sync::watch;
+use futures::stream::{self, SelectAll};
+use futures::{FutureExt, StreamExt};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -73,9 +74,10 @@ impl ReplicaLogQueries {
     }
 
     async fn query_brokers(&self) {
-        let connections_max = OpenFileBudget::of_process().broker_requests;
-        let mut connection_counts: BTreeMap<BrokerId, usize> = BTreeMap::new();
-        let mut attempts = FuturesUnordered::new();
+        let connections = Semaphore::new(OpenFileBudget::of_process().broker_requests);
+        // The queries of a broker stay due until their results are stored.
+        let mut open_part_counts: BTreeMap<BrokerId, usize> = BTreeMap::new();
+        let mut attempts = SelectAll::new();
         loop {
             let began = Instant::now();
             if let Some(state) = self.state_with_offline_partitions() {
@@ -83,38 +85,40 @@ impl ReplicaLogQueries {
                 let logs = Arc::clone(&self.logs.borrow());
                 let search = spawn_blocking(move || logs.due_queries(&image, now));
                 for (broker, queries) in search.await.unwrap_or_default() {
-                    let count = connection_counts.entry(broker).or_default();
-                    // The queries that are on their way are still due.
-                    let free_count = if *count > 0 { 0 } else { connections_max - attempts.len() };
-                    let parts = queries.chunks(PARTITIONS_PER_REQUEST_MAX);
-                    for part in parts.take(free_count.min(CONNECTIONS_PER_BROKER_MAX)) {
-                        *count += 1;
-                        attempts.push(self.query_broker(
-                            state.image.clone(),
-                            broker,
-                            part.to_vec(),
-                        ));
+                    let Entry::Vacant(entry) = open_part_counts.entry(broker) else { continue };
+                    let mut parts = Vec::new();
+                    for part in queries.chunks(PARTITIONS_PER_REQUEST_MAX) {
+                        let image = state.image.clone();
+                        parts.push(
+                            self.query_broker(&connections, image, broker, part.to_vec()).boxed(),
+                        );
                     }
+                    entry.insert(parts.len());
+                    attempts.push(
+                        stream::iter(parts).buffer_unordered(CONNECTIONS_PER_BROKER_MAX).boxed(),
+                    );
                 }
             } else if !self.logs.borrow().is_empty() {
                 self.logs.send_replace(Arc::default());
             }
             let next_search = Instant::now() + SEARCH_INTERVAL.max(began.elapsed() * PAUSE_FACTOR);
             while let Ok(Some(result)) = timeout_at(next_search, attempts.next()).await {
-                connection_counts.entry(result.1).and_modify(|count| *count -= 1);
+                open_part_counts.entry(result.1).and_modify(|count| *count -= 1);
                 self.store(result).await;
             }
-            connection_counts.retain(|_, count| *count > 0);
+            open_part_counts.retain(|_, count| *count > 0);
             tokio::time::sleep_until(next_search).await;
         }
     }
 
     async fn query_broker(
         &self,
+        connections: &Semaphore,
         image: Image,
         id: BrokerId,
         queries: Vec<LogQuery>,
     ) -> BrokerResult {
+        let _permit = connections.acquire().await;
         let answers = match image.broker(id) {
             Some(broker) => query_logs(&self.connector, &image, broker, &queries).await,
             None => Vec::new(),

@@ -220,8 +220,7 @@ impl Cluster {
         let response = self.send_request(erase(request), 4);
         self.oracle.broker_leaving_elr = None;
         let Some(response) = response else {
-            // It already replays the metadata, and reports its directories with the epoch of its predecessor.
-            self.apply_assignments(index, &self.image.clone());
+            self.assign_before_registration(index);
             return None;
         };
         let response = response.downcast::<BrokerRegistrationResponse>().unwrap();
@@ -234,6 +233,18 @@ impl Cluster {
         // A broker creates its logs, and reports their directory, before it is unfenced.
         self.apply_assignments(index, &self.image.clone());
         Some(response.broker_epoch)
+    }
+
+    /// A process that waits for its registration already replays the metadata, and reports its directories with the epoch of
+    /// its predecessor. If it creates a lost replica in a directory of that one, no controller can tell that from a move.
+    fn assign_before_registration(&mut self, index: usize) {
+        let image = self.image.clone();
+        self.apply_assignments(index, &image);
+        let Broker { id, disk, .. } = &mut self.brokers[index];
+        let known_directories = image.broker(*id).map_or(&[][..], |it| &it.log_dirs);
+        for log in disk.logs.values_mut().filter(|log| known_directories.contains(&log.directory)) {
+            log.is_replacement = false;
+        }
     }
 
     fn send_heartbeat(&mut self, index: usize, epoch: BrokerEpoch) {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | it runs | 30 s |
 //! | it is down or starting, and was in sync in the last minute of Kafka's choice, which may have lost unflushed data | 5 minutes |
-//! | it has not answered, and Kafka's choice has lost its directory | no limit |
+//! | it has not answered, and Kafka's choice, which it may be itself, has lost its directory | no limit |
 
 use yakt::ids::BrokerId;
 use yakt::image::Partition;
@@ -72,7 +72,7 @@ impl Cluster {
                 || broker.disk.online_log(key).is_none()
         };
         let log = self.brokers[choice.0 as usize].disk.logs.get(&key);
-        if log.is_none_or(|log| log.is_replacement) && others().any(is_silent) {
+        if log.is_none_or(|log| log.is_replacement) && replicas.iter().any(is_silent) {
             return None;
         }
         if leader.choice.rule == KafkaRule::Elr {

@@ -2,6 +2,7 @@
 //! and since when an election has been possible. Every controller finds the same, so a failover does not extend a wait.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::PartitionKey;
 use crate::ids::{BrokerEpoch, BrokerId, Epoch, Millis, NO_BROKER, Offset, Stamp};
@@ -18,7 +19,8 @@ const SLICE_MS_MAX: i64 = 2_000;
 /// The history of the partitions that have no leader in one image. Its size is bounded by the records that it is given.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct IsrHistory {
-    partitions: BTreeMap<PartitionKey, PartitionHistory>,
+    /// A clone shares them until a record changes one.
+    partitions: Arc<BTreeMap<PartitionKey, PartitionHistory>>,
     /// The records that fence (`false`) and unfence (`true`) each broker.
     fence_changes: BTreeMap<BrokerId, Vec<(Stamp, bool)>>,
     /// The processes of brokers that the records name.
@@ -105,7 +107,11 @@ impl IsrHistory {
             };
             ((view.topic_id(), view.index()), history)
         });
-        Self { partitions: partitions.collect(), end_offset: start_offset, ..Self::default() }
+        Self {
+            partitions: Arc::new(partitions.collect()),
+            end_offset: start_offset,
+            ..Self::default()
+        }
     }
 
     /// Whether this has all offline partitions of the image in their leader epochs, so that it only needs newer batches.
@@ -223,11 +229,17 @@ impl IsrHistory {
         history.filter(|it| it.leader_epoch == partition.leader_epoch)
     }
 
+    fn find_mut(&mut self, key: PartitionKey) -> Option<&mut PartitionHistory> {
+        self.partitions.get(&key)?;
+        Arc::make_mut(&mut self.partitions).get_mut(&key)
+    }
+
     fn add_record(&mut self, record: &Record, stamp: Stamp) -> bool {
+        let active_ms = self.active_ms;
         match record {
             Record::Partition(created) => {
                 let key = (created.topic_id, created.partition_id);
-                let Some(history) = self.partitions.get_mut(&key) else { return false };
+                let Some(history) = self.find_mut(key) else { return false };
                 for (replica, state) in &mut history.replicas {
                     let is_in_sync = created.isr.contains(replica);
                     *state = if is_in_sync { IsrMembership::InSync } else { IsrMembership::Never };
@@ -235,8 +247,8 @@ impl IsrHistory {
             }
             Record::PartitionChange(change) => {
                 let key = (change.topic_id, change.partition_id);
-                let Some(history) = self.partitions.get_mut(&key) else { return false };
-                history.add_change(change, stamp, self.active_ms);
+                let Some(history) = self.find_mut(key) else { return false };
+                history.add_change(change, stamp, active_ms);
             }
             Record::RegisterBroker(it) => {
                 self.processes.insert((it.broker_id, it.broker_epoch));
