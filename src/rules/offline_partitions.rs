@@ -72,7 +72,7 @@ impl Candidates<'_> {
         let best = self.best_replica(choice, unclean);
         let may_erase_records = match unclean {
             UncleanElection::Forbidden => choice.has_lost_directory(),
-            UncleanElection::Configured => best.has_lost_directory(),
+            UncleanElection::Configured => self.have_all_lost_their_directories(),
             UncleanElection::Requested => false,
         };
         let missing = self.brokers(|it| may_erase_records && self.may_have_more(it, best));
@@ -113,15 +113,17 @@ impl Candidates<'_> {
         if unclean == UncleanElection::Forbidden || proven.is_some() || !choice.is_blank() {
             return proven.unwrap_or(choice);
         }
-        // An unclean election prefers any log that may have records to a blank one, also without an answer. It prefers an
-        // empty log to a new directory, because only that shows that the partition had no records.
-        let has_lost_records =
-            choice.has_new_directory && self.iter().any(|it| self.may_have_more(it, choice));
-        let others =
-            running().filter(|it| !it.has_new_directory && (it.log.is_none() || has_lost_records));
-        best_log(running().filter(|it| !it.is_blank()))
-            .or_else(|| others.min_by_key(|it| (it.log.is_some(), it.last_sync.ms_before_outage)))
+        // An unclean election prefers any log that may have records to a blank one, also without an answer.
+        let others = || running().filter(|it| !it.is_blank());
+        best_log(others())
+            .or_else(|| others().min_by_key(|it| it.last_sync.ms_before_outage))
             .unwrap_or(choice)
+    }
+
+    /// Whether all running replicas have lost their directories. An empty log in an old one shows that the partition may
+    /// never have had records.
+    fn have_all_lost_their_directories(&self) -> bool {
+        self.iter().filter(|it| it.is_running).all(Candidate::has_lost_directory)
     }
 
     /// Whether this replica has all records of Kafka's choice that may have been acknowledged, and more. Equal logs

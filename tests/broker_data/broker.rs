@@ -242,8 +242,14 @@ impl Cluster {
         self.apply_assignments(index, &image);
         let Broker { id, disk, .. } = &mut self.brokers[index];
         let known_directories = image.broker(*id).map_or(&[][..], |it| &it.log_dirs);
-        for log in disk.logs.values_mut().filter(|log| known_directories.contains(&log.directory)) {
-            log.is_replacement = false;
+        for (key, log) in &mut disk.logs {
+            let partition = image.partition(key.0, key.1).map(|it| it.to_owned());
+            let assigned_directory = partition.and_then(|it| it.directory(*id));
+            if known_directories.contains(&log.directory)
+                && assigned_directory.is_some_and(|it| known_directories.contains(&it))
+            {
+                log.is_replacement = false;
+            }
         }
     }
 

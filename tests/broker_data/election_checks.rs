@@ -108,9 +108,11 @@ impl Cluster {
         }
         match choice {
             Some(choice) if choice.broker == leader => {}
-            // Kafka's rule now gives the same leader, because the last leader has returned during the comparison.
-            Some(choice) if current_choice.is_some_and(|it| it.broker == leader) => {
-                findings.extend(self.find_lost_record(&election, choice.broker))
+            // Kafka's rule now gives another replica, because the last leader has returned during the comparison.
+            Some(choice) if current_choice.is_some_and(|it| it.broker != choice.broker) => {
+                findings.extend(self.find_lost_record(&election, choice.broker));
+                let other = current_choice.filter(|it| it.broker != leader);
+                findings.extend(other.and_then(|it| self.compare_logs(&election, it.broker)));
             }
             Some(choice) => findings.extend(self.compare_logs(&election, choice.broker)),
             // Kafka would elect one of these when it returns.
@@ -244,7 +246,8 @@ impl Cluster {
             let (copy, log) = (reported_log(**id), &reported_leader_log);
             let is_newer = copy.records.last().map(|it| it.epoch)
                 > log.latest_epoch().max(log.records.last().map(|it| it.epoch));
-            let is_provable = can_be_proved_better(&copy, &kafka_log)
+            let is_provable = self.answers_queries(election.partition, choice)
+                && can_be_proved_better(&copy, &kafka_log)
                 && (can_be_proved_better(&copy, log)
                     || is_newer && copy.start_offset >= log.start_offset);
             has_more && (needs_operator || is_provable && self.must_consider(election, **id))

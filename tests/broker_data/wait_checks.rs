@@ -121,7 +121,7 @@ impl Cluster {
             && since_ms.max(self.elected_at_ms) < self.now_ms - 2 * ROUND_MS
     }
 
-    fn answers_queries(&self, partition: &Partition, id: BrokerId) -> bool {
+    pub(super) fn answers_queries(&self, partition: &Partition, id: BrokerId) -> bool {
         let broker = &self.brokers[id.0 as usize];
         self.can_query
             && broker.answers_queries(self.now_ms)

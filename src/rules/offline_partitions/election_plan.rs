@@ -246,7 +246,7 @@ impl ElectRequest {
             ElectionOutcome::UnlimitedWait(_) => Err(Obstacle::NoneRunning),
             ElectionOutcome::LimitedWait(_) => Err(Obstacle::Pending),
             ElectionOutcome::Leader(id) => {
-                let is_new = candidates.find(id).is_some_and(Candidate::has_lost_directory);
+                let is_new = candidates.have_all_lost_their_directories();
                 let is_at_risk = PossibleLoss::of(candidates, id) != PossibleLoss::default();
                 if is_new && is_at_risk { Err(Obstacle::Empty(id)) } else { Ok(id) }
             }

@@ -517,7 +517,6 @@ fn only_a_request_elects_a_new_disk_uncleanly() {
 #[test]
 fn operator_elects_an_empty_replica_that_has_kept_its_directory() {
     with_outage(|mut outage| {
-        outage.start_with_new_disk(3);
         outage.start(1, Empty(0));
         let election = outage.elect(None, true);
         assert_eq!((election.leader, election.is_at_risk), (Some(1), true));
