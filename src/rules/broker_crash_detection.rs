@@ -179,21 +179,10 @@ impl BrokerConnections {
         now: Ticks,
     ) -> bool {
         let mut other_brokers = self.0.iter().filter(|(id, _)| **id != broker);
-        self.has_closed_all_connections(broker, epoch, closed_at)
-            && !other_brokers.any(|(_, other_broker)| other_broker.is_recently_closed(now))
-    }
-
-    /// The same, also if several brokers have closed their connections at once. That is too little evidence for a fence,
-    /// but enough to assume that the host is running.
-    pub(crate) fn has_closed_all_connections(
-        &self,
-        broker: BrokerId,
-        epoch: BrokerEpoch,
-        closed_at: Ticks,
-    ) -> bool {
         let idle_closed_at = self.0.get(&broker).and_then(|suspect| suspect.idle_closed_at);
         !self.listeners_to_probe(broker, epoch, closed_at).is_empty()
             && idle_closed_at.is_some_and(|time| closed_at.ms_since(time) <= CLOSE_SPREAD_MS)
+            && !other_brokers.any(|(_, other_broker)| other_broker.is_recently_closed(now))
     }
 
     /// Notes that a suspect accepts connections, so that its process has not ended.

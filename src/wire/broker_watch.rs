@@ -158,7 +158,7 @@ impl BrokerWatch {
                 broker.0
             );
         };
-        lock(&self.connections).set_listeners(broker, epoch, listeners);
+        lock(&self.connections).set_listeners(broker, epoch, listeners.clone());
         self.context.metrics.broker_listeners.note(broker, epoch, None);
         let (sender, replacement_signal) = oneshot::channel();
         lock(&self.idle_connections).insert(broker, sender);
@@ -167,10 +167,25 @@ impl BrokerWatch {
             biased;
             read = timeout(IDLE_CONNECTION_TIMEOUT, stream.read(&mut byte)) => if let Ok(Ok(0)) = read {
                 lock(&self.connections).note_idle_close(broker, epoch, self.context.clock.ticks());
+                self.look_for_running_host(broker, epoch, &listeners).await;
             },
             _ = replacement_signal => return,
         }
         lock(&self.idle_connections).retain(|_, sender| !sender.is_closed());
+    }
+
+    /// Tells later elections if the host still runs after the broker has closed the idle connection and its listeners. That
+    /// needs less evidence than a fence, since an error only leads to Kafka's election.
+    async fn look_for_running_host(
+        &self,
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+        listeners: &[SocketAddr],
+    ) {
+        sleep(PROBE_DELAYS.iter().sum()).await;
+        if probe_listeners(listeners).await == Some(ProbeResult::Refused) {
+            self.context.metrics.ended_processes.note(broker, epoch);
+        }
     }
 
     /// Tells the health of the cluster which listener has failed. One that has never answered may be closed to controllers on purpose.
@@ -215,9 +230,6 @@ impl BrokerWatch {
                 }
                 _ => return,
             }
-        }
-        if lock(&self.connections).has_closed_all_connections(broker, epoch, closed_at) {
-            self.context.metrics.ended_processes.note(broker, epoch);
         }
         let now = self.context.clock.ticks();
         if lock(&self.connections).has_ended(broker, epoch, closed_at, now) {

@@ -22,6 +22,8 @@ pub(super) struct Connections {
     brokers: [OpenConnections; BROKERS],
     /// Brokers whose listeners are to be probed, in the order of their disconnects.
     disconnected_brokers: VecDeque<DisconnectedBroker>,
+    /// The same for those that have closed the idle connection.
+    idle_closes: VecDeque<DisconnectedBroker>,
 }
 
 /// The connections of one process.
@@ -34,8 +36,17 @@ struct OpenConnections {
 
 impl Connections {
     pub(super) fn next_probe_ms(&self) -> Option<i64> {
-        self.disconnected_brokers.front().map(|suspect| suspect.at.0 / 1000 + PROBE_MS)
+        self.disconnected_brokers
+            .front()
+            .into_iter()
+            .chain(self.idle_closes.front())
+            .map(probe_ms)
+            .min()
     }
+}
+
+fn probe_ms(suspect: &DisconnectedBroker) -> i64 {
+    suspect.at.0 / 1000 + PROBE_MS
 }
 
 impl Cluster {
@@ -69,6 +80,8 @@ impl Cluster {
         if self.brokers[index].silent_until_ms <= self.now_ms {
             if let Some(epoch) = self.connections.brokers[index].idle_connection_epoch {
                 self.connections.crash_detection.note_idle_close(id, epoch, now);
+                let close = DisconnectedBroker { broker: id, epoch, at: now, refuses: false };
+                self.connections.idle_closes.push_back(close);
             }
             self.close_heartbeat_connection(index);
         }
@@ -92,19 +105,20 @@ impl Cluster {
     }
 
     pub(super) fn probe_listeners(&mut self) {
-        while self.connections.next_probe_ms().is_some_and(|at_ms| at_ms <= self.now_ms)
-            && let Some(suspect) = self.connections.disconnected_brokers.pop_front()
+        let now_ms = self.now_ms;
+        let is_due = |it: &mut DisconnectedBroker| probe_ms(it) <= now_ms;
+        while let Some(DisconnectedBroker { broker, epoch, .. }) =
+            self.connections.idle_closes.pop_front_if(is_due)
         {
-            let DisconnectedBroker { broker, epoch, at: closed_at, .. } = suspect;
-            let accepts = self.accepts_connections(broker.0 as usize);
-            let rules = &self.connections.crash_detection;
-            if accepts == Some(false) && rules.has_closed_all_connections(broker, epoch, closed_at)
-            {
+            if self.accepts_connections(broker.0 as usize) == Some(false) {
                 self.log_queries.ended_processes.insert((broker, epoch));
                 self.brokers[broker.0 as usize].crash_sightings_ms.insert(epoch, Some(self.now_ms));
                 self.log_event(format!("the host of broker {} is seen alive", broker.0));
             }
-            match accepts {
+        }
+        while let Some(suspect) = self.connections.disconnected_brokers.pop_front_if(is_due) {
+            let DisconnectedBroker { broker, epoch, at: closed_at, .. } = suspect;
+            match self.accepts_connections(broker.0 as usize) {
                 Some(true) => {
                     self.connections.crash_detection.forget_live_broker(broker, epoch, closed_at)
                 }
