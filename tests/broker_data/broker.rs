@@ -220,7 +220,9 @@ impl Cluster {
         let response = self.send_request(erase(request), 4);
         self.oracle.broker_leaving_elr = None;
         let Some(response) = response else {
-            self.assign_before_registration(index);
+            if self.replays_early {
+                self.assign_before_registration(index);
+            }
             return None;
         };
         let response = response.downcast::<BrokerRegistrationResponse>().unwrap();

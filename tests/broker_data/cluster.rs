@@ -92,6 +92,7 @@ pub(super) struct Cluster {
     pub(super) maintenance: Maintenance,
     /// Whether the controller can query the logs of brokers.
     pub(super) can_query: bool,
+    pub(super) replays_early: bool,
     pub(super) log_queries: LogQueries,
     pub(super) offline_partitions: OfflinePartitions,
     pub(super) checks: Checks,
@@ -174,6 +175,7 @@ impl Cluster {
             operator: Operator::default(),
             maintenance: Maintenance::default(),
             can_query: schedule.can_query,
+            replays_early: schedule.replays_early,
             log_queries: LogQueries::default(),
             offline_partitions: OfflinePartitions::default(),
             checks: Checks::default(),

@@ -33,6 +33,8 @@ pub(super) struct Outage {
     /// For each broker, its log when it last answered a query, with its broker epoch.
     pub(super) reported_logs: [Option<(BrokerEpoch, PartitionLog)>; BROKERS],
     pub(super) kafka_leader: Option<KafkaLeader>,
+    /// When Kafka would first have elected the last leader. Its later failures do not begin the wait for a replica again.
+    pub(super) first_choice_at_ms: Option<i64>,
 }
 
 /// The leader that the partition would have in Kafka. It stays as long as it is acceptable.
@@ -97,6 +99,9 @@ impl Cluster {
                 .filter(|leader| is_acceptable(image, &partition, leader.choice.broker))
                 .or_else(|| elect(TopicSpec::of(view).is_unclean, false))
                 .or_else(|| elect(is_requested, true));
+            if outage.kafka_leader.is_some_and(|leader| leader.is_last_leader()) {
+                outage.first_choice_at_ms.get_or_insert(since_ms);
+            }
             true
         });
     }
@@ -128,6 +133,7 @@ impl Cluster {
             start_offsets: std::array::from_fn(start_offset),
             reported_logs: Default::default(),
             kafka_leader: None,
+            first_choice_at_ms: None,
         }
     }
 }

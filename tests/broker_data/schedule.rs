@@ -143,6 +143,8 @@ pub(super) struct Schedule {
     pub(super) has_elr: bool,
     /// Whether the controller can query the logs of brokers.
     pub(super) can_query: bool,
+    /// Whether a broker has replayed the metadata before a refused registration succeeds.
+    pub(super) replays_early: bool,
     /// Whether producers pause at random times.
     pub(super) has_pauses: bool,
     /// The retention time of all topics, if records expire without a fault.
@@ -232,6 +234,7 @@ impl Schedule {
             events,
             has_elr,
             can_query: heartbeat_phases_ms[0] % 4 != 0,
+            replays_early: heartbeat_phases_ms[1] % 2 == 0,
             has_pauses: false,
             retention_ms: None,
             operator_delay_ms: None,

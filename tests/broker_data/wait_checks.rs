@@ -101,7 +101,8 @@ impl Cluster {
         let is_awaited = kafka_leader.is_some_and(|leader| {
             leader.is_last_leader()
                 && !election.allows_unclean
-                && waited_ms < STOPPED_REPLICA_WAIT_MS - TOLERANCE_MS
+                && (outage.first_choice_at_ms)
+                    .is_none_or(|ms| self.now_ms - ms < STOPPED_REPLICA_WAIT_MS - TOLERANCE_MS)
                 && self.crash_sightings(outage, leader.choice.broker).all(|seen| seen.is_none())
                 && outage.out_of_sync_ms[id.0 as usize].is_some_and(|ms| ms <= LAST_MINUTE_MS)
         });
