@@ -2,7 +2,7 @@
 //!
 //! Kafka elects the last leader when it returns, even with an empty disk, and in an unclean election the first running
 //! replica. All other replicas then truncate their logs to the leader's. Kafka's choice is the default here too. Another
-//! replica leads only if its log [is provably better](Candidates::can_replace), and the election waits only for such logs:
+//! replica leads only if its log [is provably better](Candidate::is_better_than), and the election waits only for such logs:
 //!
 //! | the election waits for | until |
 //! |---|---|
@@ -109,7 +109,16 @@ impl Candidates<'_> {
         unclean: UncleanElection,
     ) -> &'c Candidate<'c> {
         let running = || self.iter().filter(|it| it.is_running);
-        let proven = best_log(running().filter(|it| self.can_replace(it, choice)));
+        // If the topic allows unclean elections, Kafka would have elected this replica before the last leader returned.
+        let earlier_choice = running()
+            .find(|it| {
+                unclean == UncleanElection::Configured && self.has_started_before(it, choice)
+            })
+            .filter(|_| choice.is_last_leader);
+        let proven = best_log(running().filter(|it| {
+            let is_earlier_choice = earlier_choice.is_some_and(|first| first.broker == it.broker);
+            it.is_better_than(choice) && (is_earlier_choice || self.keeps_deletions(it, choice))
+        }));
         if unclean == UncleanElection::Forbidden || proven.is_some() || !choice.is_blank() {
             return proven.unwrap_or(choice);
         }
@@ -124,18 +133,6 @@ impl Candidates<'_> {
     /// never have had records.
     fn have_all_lost_their_directories(&self) -> bool {
         self.iter().filter(|it| it.is_running).all(Candidate::has_lost_directory)
-    }
-
-    /// Whether this replica has all records of Kafka's choice that may have been acknowledged, and more. Equal logs
-    /// suffice if Kafka's choice has failed again.
-    fn can_replace(&self, candidate: &Candidate<'_>, choice: &Candidate<'_>) -> bool {
-        let is_longer = candidate.log.zip(choice.log).is_some_and(|(log, choice_log)| {
-            log.end_offset > choice_log.end_offset
-                || (log.end_offset == choice_log.end_offset && !choice.is_running)
-        });
-        let is_better =
-            if candidate.contains(choice) { is_longer } else { candidate.supersedes(choice) };
-        is_better && self.keeps_deletions(candidate, choice)
     }
 
     /// Whether this replica has no record that was deleted from the other one on request.

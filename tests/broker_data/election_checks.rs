@@ -234,7 +234,8 @@ impl Cluster {
             }
             _ => self.log_of(id, key),
         };
-        let choice = election.kafka_leader.map_or(election.leader, |it| it.choice.broker);
+        let choice = kafka_choice(election.image, election.partition, election.allows_unclean)
+            .map_or(election.leader, |it| it.broker);
         let [reported_leader_log, kafka_log] = [election.leader, choice].map(reported_log);
         let is_erased = |id: &&BrokerId| {
             let copy = self.log_of(**id, key);

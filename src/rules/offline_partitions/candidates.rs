@@ -108,6 +108,12 @@ impl<'a> Candidates<'a> {
         self.iter().filter(|it| condition(it)).map(|it| it.broker).collect()
     }
 
+    /// Whether the first broker has not changed since the other one was registered.
+    pub(super) fn has_started_before(&self, first: &Candidate<'_>, other: &Candidate<'_>) -> bool {
+        let [first, other] = [first, other].map(|it| self.ctx.image.broker(it.broker));
+        first.zip(other).is_some_and(|(first, other)| first.stamp.offset < other.registered_at)
+    }
+
     pub(super) fn last_leader(&self) -> Option<&Candidate<'_>> {
         self.iter().find(|it| it.is_last_leader)
     }
@@ -138,6 +144,16 @@ impl Candidate<'_> {
     /// Whether it has a new directory, to which nobody has copied its records.
     pub(super) fn has_lost_directory(&self) -> bool {
         self.has_new_directory && self.is_blank()
+    }
+
+    /// Whether this replica has all records of Kafka's choice that may have been acknowledged, and more. Equal logs
+    /// suffice if Kafka's choice has failed again.
+    pub(super) fn is_better_than(&self, choice: &Candidate<'_>) -> bool {
+        let is_longer = self.log.zip(choice.log).is_some_and(|(log, choice_log)| {
+            log.end_offset > choice_log.end_offset
+                || (log.end_offset == choice_log.end_offset && !choice.is_running)
+        });
+        if self.contains(choice) { is_longer } else { self.supersedes(choice) }
     }
 
     /// Whether both have answered, and this log contains the other one.

@@ -82,9 +82,13 @@ impl Outage {
 
     /// The process of the broker ends, and crash detection sees that its host runs.
     pub(super) fn kill(&mut self, id: i32) {
+        self.kill_without_fence(id);
+        self.fence(id);
+    }
+
+    pub(super) fn kill_without_fence(&mut self, id: i32) {
         let broker = self.cluster.image.broker(BrokerId(id)).unwrap();
         self.ended_processes.insert((broker.id, broker.epoch));
-        self.fence(id);
     }
 
     /// Registers a new process of the broker, which assigns its replica to this directory and is unfenced.

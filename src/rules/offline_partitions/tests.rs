@@ -217,7 +217,11 @@ fn restarts_and_failovers_do_not_extend_the_wait() {
 #[test]
 fn replica_that_cannot_save_records_is_not_awaited() {
     type Fault = fn(&mut Outage);
-    let faults: [(&str, Fault); 4] = [
+    let faults: [(&str, Fault); 5] = [
+        ("the last leader has restarted on a running host before it was fenced", |outage| {
+            outage.fence(2);
+            outage.kill_without_fence(1);
+        }),
         ("it left the ISR long ago", |outage| {
             outage.fence(2);
             assert_eq!(outage.leader_after(70_000), Some(1));
@@ -500,6 +504,19 @@ fn unclean_election_waits_10_seconds_for_answers() {
             assert_eq!(outage.leader_after(wait_ms), Some(leader));
         });
     }
+}
+
+#[test]
+fn last_leader_that_returns_during_an_unclean_election_does_not_erase_the_first_choice() {
+    with_partition(&[1, 2, 3], |outage| {
+        let mut outage = allow_unclean_elections(outage);
+        set_isr(&mut outage, &[3]);
+        outage.leader_after(MINUTE_MS);
+        outage.fence(3);
+        outage.start(3, Empty(90));
+        (1..=2).for_each(|id| outage.set_replica(id, [FULL, SHORT][id as usize - 1]));
+        assert_eq!(outage.leader(), Some(1));
+    });
 }
 
 #[test]

@@ -23,8 +23,8 @@ pub(crate) struct IsrHistory {
     partitions: Arc<BTreeMap<PartitionKey, PartitionHistory>>,
     /// The records that fence (`false`) and unfence (`true`) each broker.
     fence_changes: BTreeMap<BrokerId, Vec<(Stamp, bool)>>,
-    /// The processes of brokers that the records name.
-    processes: BTreeSet<(BrokerId, BrokerEpoch)>,
+    /// The processes of brokers that the records name, each with the offset from which it is registered.
+    processes: BTreeMap<(BrokerId, BrokerEpoch), Offset>,
     /// The processes that crash detection has seen end on a running host.
     ended_processes: BTreeSet<(BrokerId, BrokerEpoch)>,
     end_offset: Offset,
@@ -187,10 +187,14 @@ impl IsrHistory {
     /// Whether the process that this broker had when the partition lost its leader was seen to end on a running host.
     pub(crate) fn has_host_survived(&self, partition: &Partition, broker: BrokerId) -> bool {
         let Some(loss) = self.find(partition).and_then(|it| it.leader_loss) else { return false };
-        // The epoch of a broker is the offset of its registration.
+        // The epoch of a broker is the first offset of its registration, which can itself take the leadership away.
         let earlier = (broker, BrokerEpoch::MIN)..(broker, loss.stamp.offset);
-        let ended_process = self.ended_processes.range(earlier.clone()).next_back();
-        ended_process.is_some() && ended_process >= self.processes.range(earlier).next_back()
+        let has_led = |process: &&(BrokerId, BrokerEpoch)| {
+            self.processes.get(process).is_none_or(|offset| *offset < loss.stamp.offset)
+        };
+        let ended_process = self.ended_processes.range(earlier.clone()).rfind(has_led);
+        let last_process = self.processes.range(earlier).map(|(process, _)| process).rfind(has_led);
+        ended_process.is_some() && ended_process >= last_process
     }
 
     /// Whether the history shows the elections of all later leader epochs, and none of them was unclean.
@@ -251,10 +255,10 @@ impl IsrHistory {
                 history.add_change(change, stamp, active_ms);
             }
             Record::RegisterBroker(it) => {
-                self.processes.insert((it.broker_id, it.broker_epoch));
+                self.processes.entry((it.broker_id, it.broker_epoch)).or_insert(stamp.offset);
             }
             Record::BrokerRegistrationChange(it) => {
-                self.processes.insert((it.broker_id, it.broker_epoch));
+                self.processes.entry((it.broker_id, it.broker_epoch)).or_insert(it.broker_epoch);
                 let change = (it.fenced != 0).then_some((stamp, it.fenced < 0));
                 self.fence_changes.entry(it.broker_id).or_default().extend(change);
             }
