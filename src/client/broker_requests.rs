@@ -12,6 +12,12 @@ use crate::api::message_schemas::{CONFIGS_RESPONSE, MessageSchema, check_respons
 use crate::ids::{BrokerId, ConfigKind};
 
 const DESCRIBE_CONFIGS_VERSION: i16 = 4;
+/// The queries for logs, and their check in `yakt doctor`, use this version and the next three values.
+pub(crate) const LIST_OFFSETS_VERSION: i16 = 6;
+/// The first version with topic ids. A broker of another cluster does not know them.
+pub(crate) const FETCH_VERSION: i16 = 13;
+pub(crate) const DEBUGGING_REPLICA_ID: BrokerId = BrokerId(-2);
+pub(crate) const LATEST_TIMESTAMP: i64 = -1;
 /// Most memory that one response of [`send_checked`] may take when it is decoded.
 const DECODED_BYTES_MAX: usize = 64 << 20;
 

@@ -13,18 +13,16 @@ use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, TopicName};
 
 use crate::api::message_schemas::{FETCH_RESPONSE, LIST_OFFSETS_RESPONSE};
 use crate::client::broker_client::BrokerConnector;
-use crate::client::broker_requests::{check_identity, send_checked};
+use crate::client::broker_requests::{
+    DEBUGGING_REPLICA_ID, FETCH_VERSION, LATEST_TIMESTAMP, LIST_OFFSETS_VERSION, check_identity,
+    send_checked,
+};
 use crate::client::kafka_client::KafkaClient;
-use crate::ids::{BrokerId, Epoch};
+use crate::ids::Epoch;
 use crate::image::{BrokerRegistration, Image};
 use crate::rules::replica_logs::log_search::{DivergingEpoch, LogSearch};
 use crate::rules::replica_logs::{LogQuery, QueryFailure, QueryResult};
 
-const LIST_OFFSETS_VERSION: i16 = 6;
-/// The first version with topic ids. A broker of another cluster does not know them.
-const FETCH_VERSION: i16 = 13;
-const DEBUGGING_REPLICA_ID: BrokerId = BrokerId(-2);
-const LATEST_TIMESTAMP: i64 = -1;
 const EARLIEST_TIMESTAMP: i64 = -2;
 
 /// The search in one log, or the reason why it has ended without a result.

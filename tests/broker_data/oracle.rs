@@ -1,4 +1,4 @@
-//! Follows each partition without a leader, and knows whom Kafka would have elected, and since when. `election_checks` and
+//! Follows each partition without a leader, and notes which replica Kafka would have elected, and since when. `election_checks` and
 //! `wait_checks` compare YAKt's decisions with that.
 
 use std::collections::BTreeMap;
@@ -85,7 +85,7 @@ impl Cluster {
         }
     }
 
-    /// Notes whom Kafka would elect now. `is_requested`: an unclean ElectLeaders has arrived.
+    /// Notes which replica Kafka would elect now. `is_requested`: an unclean ElectLeaders has arrived.
     pub(super) fn note_kafka_choices(&mut self, is_requested: bool) {
         let (image, since_ms) = (&self.image, self.now_ms);
         self.oracle.outages.retain(|key, outage| {

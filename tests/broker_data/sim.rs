@@ -26,7 +26,7 @@
 //! | `checks` | the invariants, and the causes for which Kafka loses records too |
 //! | `outages` | a power loss of all nodes, and a leader once all replicas are back |
 //! | `kafka_election` | Kafka's rule for elections |
-//! | `oracle` | whom Kafka would have elected in each offline partition, and since when |
+//! | `oracle` | which replica Kafka would have elected in each offline partition, and since when |
 //! | `election_checks` | YAKt's leader beside Kafka's |
 //! | `wait_checks` | how long YAKt may wait, and for which replicas it must |
 

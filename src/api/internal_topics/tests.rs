@@ -85,7 +85,7 @@ fn undersized_topic_gains_replicas_as_brokers_join() {
     let mut fixture = cluster_with_undersized_topic(1);
     assert_eq!(topic_layout(&fixture, name, MIN_ISR), (vec![1], 1, Some("1".to_owned())));
     assert_eq!(topic_layout(&fixture, name, MARK_REQUEST_KEY).2, None);
-    assert_eq!(run_completion_step(&mut fixture), [""; 0], "there is nobody else");
+    assert_eq!(run_completion_step(&mut fixture), [""; 0], "no other broker is registered");
 
     fixture.add_broker(2, None);
     let mut written_records = run_completion_step(&mut fixture);

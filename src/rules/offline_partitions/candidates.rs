@@ -141,7 +141,7 @@ impl Candidate<'_> {
         self.log.map_or(self.has_new_directory, |log| log.end_offset == 0)
     }
 
-    /// Whether it has a new directory, to which nobody has copied its records.
+    /// Whether it has a new directory, and its records were not copied there.
     pub(super) fn has_lost_directory(&self) -> bool {
         self.has_new_directory && self.is_blank()
     }

@@ -13,7 +13,10 @@ use kafka_protocol::messages::{
 
 use crate::api::message_schemas::{CLUSTER_RESPONSE, FETCH_RESPONSE, LIST_OFFSETS_RESPONSE};
 use crate::client::broker_client::BrokerConnector;
-use crate::client::broker_requests::{WrongBroker, check_identity, send_checked};
+use crate::client::broker_requests::{
+    DEBUGGING_REPLICA_ID, FETCH_VERSION, LATEST_TIMESTAMP, LIST_OFFSETS_VERSION, WrongBroker,
+    check_identity, send_checked,
+};
 use crate::client::kafka_client::KafkaClient;
 use crate::ids::{BrokerId, TopicId};
 use crate::image::{BrokerRegistration, Image, PartitionCursor, PartitionView};
@@ -23,10 +26,6 @@ use crate::security::ConnectionSecurity;
 /// Most topics that are checked on one broker. It logs each denial.
 const TOPICS_PER_BROKER_MAX: usize = 1_000;
 const DESCRIBE_CLUSTER_VERSION: i16 = 0;
-const LIST_OFFSETS_VERSION: i16 = 6;
-const FETCH_VERSION: i16 = 13;
-const DEBUGGING_REPLICA_ID: BrokerId = BrokerId(-2);
-const LATEST_TIMESTAMP: i64 = -1;
 
 /// Why a controller cannot ask a broker. Each kind has its own remedy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
