@@ -63,6 +63,7 @@ mod build_info;
 pub mod ids;
 pub mod text_normalization;
 pub mod text_escaping;
+mod environment;
 pub mod time_and_random;
 pub mod features;
 pub mod refusal;
@@ -105,9 +106,12 @@ mod old_paths;
 #[doc(hidden)]
 pub use old_paths::{backup, replica_dirs, takeover};
 
-// The simulation of what brokers store uses items that are not public, and shares a file with the integration tests.
+// Two simulations use items that are not public. That of what brokers store shares a file with the integration tests.
 #[cfg(test)]
 extern crate self as yakt;
 #[cfg(test)]
 #[path = "../tests/broker_data/sim.rs"]
 mod broker_data_sim;
+#[cfg(test)]
+#[path = "../tests/real_nodes/sim.rs"]
+mod real_nodes_sim;

@@ -121,7 +121,7 @@ pub async fn run(
     manager.notify_stopping();
     tokio::select! {
         message = node.quorum.fault().raised() => anyhow::bail!("{message}"),
-        () = wait_for_broker_shutdown::wait_for_broker_shutdown(node.state_receiver.clone(), &node.quorum) => {}
+        () = node.wait_for_brokers() => {}
         _ = terminate.recv() => tracing::info!("SIGTERM again: stopping at once"),
         _ = interrupt.recv() => tracing::info!("SIGINT again: stopping at once"),
     }
@@ -223,6 +223,21 @@ impl RunningNode {
     /// Waits for a fault after which the store must not be written, and returns its message.
     pub(crate) async fn fault(&self) -> String {
         self.quorum.fault().raised().await.to_string()
+    }
+
+    /// Serves the brokers that shut down together with the quorum.
+    pub(crate) async fn wait_for_brokers(&self) {
+        wait_for_broker_shutdown::wait_for_broker_shutdown(
+            self.state_receiver.clone(),
+            &self.quorum,
+        )
+        .await;
+    }
+
+    /// What the simulation looks at.
+    #[cfg(test)]
+    pub(crate) fn quorum_and_state(&self) -> (Quorum, watch::Receiver<Arc<PublishedState>>) {
+        (self.quorum.clone(), self.state_receiver.clone())
     }
 
     pub(crate) async fn stop(mut self) -> anyhow::Result<()> {

@@ -64,6 +64,7 @@ use tokio::task::JoinHandle;
 use crate::controller::forwarded_request_codec::CHANGE_KEY;
 use crate::controller::leader_router::RemoteLeader;
 use crate::controller::{BoxedFuture, Proposal, QuorumEvent, RaftClient};
+use crate::environment::{spawn, spawn_blocking};
 use crate::feed::SuccessorQuorum;
 use crate::feed::snapshot_file::SnapshotId;
 use crate::ids::{BrokerId, Endpoint, Epoch, ReplicaState, Uuid, Voter};
@@ -311,7 +312,7 @@ impl Quorum {
         let shutdown = async {
             self.0.raft.shutdown().await.context("raft did not stop")?;
             hard_states_file.write().await;
-            let close_task = tokio::task::spawn_blocking(move || store.close());
+            let close_task = spawn_blocking(move || store.close());
             close_task.await.context("the store could not be closed")
         };
         let fault_timeout = async {
@@ -358,7 +359,7 @@ impl RaftClient for Quorum {
             inner.event_sender.send(QuorumEvent::Barrier { epoch, image: None }).ok();
             return;
         }
-        tokio::spawn(async move {
+        spawn(async move {
             let time_limit = Duration::from_millis(inner.settings.raft_election_max_ms)
                 + inner.quorum_check.latencies.round_time();
             let confirmation = inner.raft.ensure_linearizable(ReadPolicy::ReadIndex);
@@ -372,7 +373,7 @@ impl RaftClient for Quorum {
 
     fn resign(&self, epoch: Epoch) {
         let inner = Arc::clone(&self.0);
-        tokio::spawn(async move {
+        spawn(async move {
             if inner.leadership.leader_term().map(term_to_epoch) == Some(epoch) {
                 inner.leadership_transfer.resign().await;
             }

@@ -21,9 +21,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
+use crate::environment::TcpStream;
 use crate::ids::{Endpoint, Millis};
 use crate::metrics::RaftChannelMetrics;
 use crate::metrics::node_findings::NodeFindings;

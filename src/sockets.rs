@@ -11,8 +11,9 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use rustix::net::sockopt;
-use tokio::net::{TcpListener, TcpSocket, lookup_host};
+use tokio::net::lookup_host;
 
+use crate::environment::{self, TcpListener, TcpSocket, TcpStream, bind_socket};
 pub use stream::ConnectionStream;
 
 /// Connections that the kernel queues until they are accepted. With Kafka's 50, retransmits cost a second
@@ -74,17 +75,6 @@ impl BoundPort {
     }
 }
 
-fn bind_socket(address: SocketAddr) -> io::Result<TcpSocket> {
-    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    socket.set_reuseaddr(true)?;
-    if address.is_ipv6() {
-        // The socket also accepts IPv4, as in Java, whatever net.ipv6.bindv6only says.
-        sockopt::set_ipv6_v6only(&socket, false)?;
-    }
-    socket.bind(address)?;
-    Ok(socket)
-}
-
 fn listen_error(name: &str, error: io::Error) -> anyhow::Error {
     if error.kind() == io::ErrorKind::AddrInUse {
         return anyhow::anyhow!("cannot listen on {name}: another process listens there");
@@ -101,19 +91,28 @@ pub fn set_socket_options(socket: impl AsFd) -> io::Result<()> {
     sockopt::set_tcp_keepintvl(socket, KEEPALIVE_INTERVAL)?;
     sockopt::set_tcp_keepcnt(socket, PROBES_MAX)?;
     sockopt::set_socket_keepalive(socket, true)?;
-    set_unacknowledged_time_max(socket, UNREAD_WAIT_MAX)
+    set_user_timeout(socket, UNREAD_WAIT_MAX)
+}
+
+/// [`set_socket_options`] for a connection of this node.
+pub(crate) fn set_stream_options(stream: &TcpStream) -> io::Result<()> {
+    environment::configure_stream(stream, UNREAD_WAIT_MAX, |socket| set_socket_options(socket))
 }
 
 /// Makes the kernel end the connection if data that it has sent is not acknowledged for this long.
+pub(crate) fn set_unacknowledged_time_max(stream: &TcpStream, time: Duration) -> io::Result<()> {
+    environment::configure_stream(stream, time, |socket| set_user_timeout(socket, time))
+}
+
 #[cfg(target_os = "linux")]
-pub(crate) fn set_unacknowledged_time_max(socket: impl AsFd, time: Duration) -> io::Result<()> {
+fn set_user_timeout(socket: impl AsFd, time: Duration) -> io::Result<()> {
     let ms = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
     Ok(sockopt::set_tcp_user_timeout(socket, ms)?)
 }
 
 /// Only Linux has this option. Other systems end such a connection after their own limit of retransmissions.
 #[cfg(not(target_os = "linux"))]
-pub(crate) fn set_unacknowledged_time_max(_: impl AsFd, _: Duration) -> io::Result<()> {
+fn set_user_timeout(_: impl AsFd, _: Duration) -> io::Result<()> {
     Ok(())
 }
 
@@ -152,7 +151,8 @@ mod tests {
     #[tokio::test]
     async fn bound_port_refuses_connections_until_listening() {
         let port = BoundPort::take("X".to_owned(), "127.0.0.1", 0).await.unwrap();
-        let address = port.socket.local_addr().unwrap();
+        let TcpSocket::Real(socket) = &port.socket else { panic!("it is simulated") };
+        let address = socket.local_addr().unwrap();
         TcpStream::connect(address).unwrap_err();
         let listener = port.listen().unwrap();
         TcpStream::connect(address).unwrap();

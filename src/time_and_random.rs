@@ -1,9 +1,9 @@
-//! Time and random numbers. Only this file may ask the operating system for either (`clippy.toml` enforces
-//! it).
+//! Time and random numbers. Other modules get both from here, and never from the operating system (`clippy.toml`
+//! enforces it).
 
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Instant, UNIX_EPOCH};
 
 use rand::rngs::{OsRng, SmallRng};
 use rand::{Rng, SeedableRng, TryRngCore};
@@ -11,6 +11,7 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use time::formatting::Formattable;
 
+use crate::environment;
 use crate::ids::{Millis, Uuid, directory};
 
 /// Monotonic time in microseconds since some moment before the process started. Deadlines and sessions use
@@ -45,9 +46,8 @@ pub struct SystemClock {
 
 impl SystemClock {
     /// Ticks count from now on.
-    #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the clock")]
     pub fn new() -> Self {
-        Self { origin: Instant::now() }
+        Self { origin: environment::monotonic_time() }
     }
 }
 
@@ -58,14 +58,13 @@ impl Default for SystemClock {
 }
 
 impl Clock for SystemClock {
-    #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the clock")]
     fn now(&self) -> Millis {
-        SystemTime::now()
+        environment::wall_clock_time()
             .duration_since(UNIX_EPOCH)
             .map_or(0, |since_epoch| since_epoch.as_millis() as Millis)
     }
     fn ticks(&self) -> Ticks {
-        Ticks(self.origin.elapsed().as_micros() as i64)
+        Ticks((environment::monotonic_time() - self.origin).as_micros() as i64)
     }
 }
 
@@ -116,7 +115,7 @@ impl RandomSource {
     }
     /// A source seeded by the operating system.
     pub fn from_entropy() -> Self {
-        Self(RefCell::new(SmallRng::from_os_rng()))
+        Self(RefCell::new(environment::random_generator()))
     }
     /// A number from 0 to `upper_bound` - 1; 0 where `upper_bound` is 0.
     pub fn below(&self, upper_bound: usize) -> usize {

@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
 use super::kafka_client::{KafkaClient, client_security, read_properties};
+use crate::environment::spawn_blocking;
 use crate::ids::security_protocol;
 use crate::locks::lock;
 use crate::records::BrokerEndpoint;

@@ -7,13 +7,13 @@ use anyhow::{Result, bail};
 use futures::{StreamExt, stream};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout_at};
 
 use super::broker_client::BrokerConnector;
 use super::broker_requests::{WrongBroker, check_identity, decode_checked};
 use super::kafka_client::KafkaClient;
 use crate::api::message_schemas::LOG_DIRS_RESPONSE;
+use crate::environment::spawn_blocking;
 use crate::ids::BrokerId;
 use crate::image::{BrokerRegistration, Image};
 use crate::sockets::open_files::OpenFileBudget;

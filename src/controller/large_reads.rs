@@ -10,6 +10,7 @@ use bytes::Bytes;
 use tokio::runtime::{self, Runtime};
 use tokio::sync::Semaphore;
 
+use crate::environment::spawn_blocking_on;
 use crate::refusal::{self, Refusal};
 
 /// A read that looks at more topics, partitions or other objects than this is large. This many take a few
@@ -58,7 +59,7 @@ impl LargeReadQueue {
         read_fn: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Refusal> {
         let permit = self.permits().acquire_owned().await;
-        let task = self.thread.runtime().spawn_blocking(move || {
+        let task = spawn_blocking_on(self.thread.runtime(), move || {
             // Held until the read ends, even if the caller no longer waits.
             let _permit = permit;
             read_fn()

@@ -17,6 +17,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::metadata_log::{self, MetadataLog};
 use super::snapshot_file::{BLOCK_BYTES, CHUNK_BYTES_MAX, Snapshot};
+use crate::environment::spawn_blocking;
 use crate::ids::Offset;
 use crate::locks::lock;
 use crate::records::batch::{BATCH_BYTES_MAX, Batch};
@@ -257,7 +258,7 @@ impl FetchReader {
     ) -> Result<T> {
         let permit = Arc::clone(&self.disk_reads).acquire_owned().await?;
         let reader = self.clone();
-        let read_task = tokio::task::spawn_blocking(move || {
+        let read_task = spawn_blocking(move || {
             let _permit = permit;
             read(&reader)
         });

@@ -24,13 +24,13 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::auth::authorization::ConnectionInfo;
 use super::connection_activity::ConnectionActivity;
+use crate::environment::{TcpListener, TcpStream};
 use crate::security::ListenerSecurity;
 use crate::settings::listeners::HttpListener;
 use crate::sockets::open_files::OpenFileBudget;
@@ -180,7 +180,7 @@ async fn serve_connection(
             response
         }
     });
-    if let Err(error) = sockets::set_socket_options(&stream) {
+    if let Err(error) = sockets::set_stream_options(&stream) {
         tracing::debug!(%peer, %error, "an HTTP connection was closed before its first request");
         return;
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
+use crate::environment::spawn_blocking;
 use crate::feed::PublishedState;
 use crate::ids::{BrokerId, ConfigResource, Millis};
 use crate::image::Image;
@@ -61,7 +62,7 @@ pub(super) async fn watch_certificates(
             .then(|| settings.given.clone().into_iter().chain(dynamic_config.clone()).collect());
         let reloader = security.clone();
         // If the task panics, there are no events.
-        let events = tokio::task::spawn_blocking(move || match changed_config {
+        let events = spawn_blocking(move || match changed_config {
             Some(properties) => reloader.replace(&properties),
             None => reloader.refresh(),
         });

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
+use crate::environment::spawn_blocking;
 use crate::metrics::Metrics;
 use crate::quorum::{DiskReserve, DiskSpace};
 use crate::rules::health::low_disk_bytes;

@@ -9,12 +9,12 @@ use std::time::Duration;
 use futures::stream::{self, SelectAll};
 use futures::{FutureExt, StreamExt};
 use tokio::sync::{Semaphore, watch};
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::replica_log_client::query_logs;
 use crate::client::broker_client::BrokerConnector;
 use crate::controller::large_reads::LargeReadQueue;
+use crate::environment::spawn_blocking;
 use crate::feed::PublishedState;
 use crate::ids::{BrokerId, Offset};
 use crate::image::Image;

@@ -8,6 +8,8 @@ use futures::FutureExt;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::environment::spawn;
+
 /// The part of a fault's message that says that a committed batch does not fit the state.
 const APPLY_FAULT: &str = "the records cannot be applied";
 /// The remedy for that fault, which every restart would meet again.
@@ -51,8 +53,9 @@ impl FaultHandler {
     /// Waits for a fault. The message names the path and the operation; the exit status is 1.
     pub async fn raised(&self) -> Arc<str> {
         let mut watch = self.0.subscribe();
-        match watch.wait_for(Option::is_some).await {
-            Ok(fault) => fault.clone().unwrap_or_else(|| "unknown".into()),
+        let fault = watch.wait_for(Option::is_some).await.map(|fault| fault.clone());
+        match fault {
+            Ok(fault) => fault.unwrap_or_else(|| "unknown".into()),
             // The sender lives as long as self.
             Err(_) => std::future::pending().await,
         }
@@ -66,7 +69,7 @@ impl FaultHandler {
         task: impl Future<Output = ()> + Send + 'static,
     ) -> JoinHandle<()> {
         let fault = self.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             if AssertUnwindSafe(task).catch_unwind().await.is_err() {
                 fault.raise_fault(format!("{name} panicked; see the log above"));
             }

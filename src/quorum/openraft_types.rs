@@ -24,7 +24,10 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Vote = openraft::impls::Vote<LeaderId>;
     type Payload = openraft::EntryPayload<BatchEntry, u64, Member>;
     type Entry = openraft::Entry<leader_id_std::CommittedLeaderId<u64>, Self::Payload>;
+    #[cfg(not(test))]
     type AsyncRuntime = openraft::TokioRuntime;
+    #[cfg(test)]
+    type AsyncRuntime = crate::environment::RaftRuntime;
     type Responder<T>
         = WriteResponder<T>
     where

@@ -34,6 +34,7 @@ use super::log::raft_log_storage::RaftLog;
 use super::openraft_types::{LogId, SnapshotMeta, TypeConfig};
 use super::publisher::Publisher;
 use super::skip_stale_batches::StaleBatchFence;
+use crate::environment::spawn_blocking;
 use crate::ids::Stamp;
 use crate::image::Image;
 use crate::locks::lock;
@@ -320,8 +321,7 @@ impl SnapshotStore {
             self.raise_history_floor(last_id.map_or(0, |last_id| last_id.index + 1)).await?;
         }
         let snapshots = self.clone();
-        let work =
-            tokio::task::spawn_blocking(move || snapshots.load_snapshot(last_id, &files, is_local));
+        let work = spawn_blocking(move || snapshots.load_snapshot(last_id, &files, is_local));
         work.await.context("the task that installs a snapshot panicked")?
     }
 
@@ -412,27 +412,47 @@ impl SnapshotStore {
         Ok(state)
     }
 
-    /// Writes a snapshot of this state, unless there is a newer one by then, and deletes damaged ones. Blocks.
-    fn build_snapshot(&self, state: &AppliedState) -> Result<()> {
+    /// Writes a snapshot of this state, unless there is a newer one by then, and deletes damaged ones. Returns the newest.
+    async fn build_snapshot(self, state: AppliedState) -> Result<RaftSnapshot> {
+        const PANICKED: &str = "the task that takes a snapshot panicked";
+        let snapshots = self.clone();
+        let write = move || anyhow::Ok((snapshots.write_snapshot(&state)?, state));
+        let (new_snapshot, state) = spawn_blocking(write).await.context(PANICKED)??;
+        let _guard = self.0.floor_lock.lock().await;
+        let snapshots = self.clone();
+        let keep = move || {
+            if let Some(new_snapshot) = new_snapshot {
+                snapshots.keep_snapshot(new_snapshot, &state.offset_index);
+            }
+            snapshots.open_newest()?.context("none is kept")
+        };
+        spawn_blocking(keep).await.context(PANICKED)?
+    }
+
+    /// Writes the files of a snapshot, unless this state has one. Blocks.
+    fn write_snapshot(&self, state: &AppliedState) -> Result<Option<SnapshotFilePair>> {
         let existing_snapshots = self.intact_snapshots();
         if existing_snapshots.iter().any(|pair| pair.summary.last_id == state.last_applied_id) {
             self.delete_damaged_snapshots();
-            return Ok(());
+            return Ok(None);
         }
         if self.has_damaged_snapshot() {
             // The state in memory may be the only intact copy, and a failed write would end the process.
             DiskReserve::of(&self.0.directory).release_if_full()?;
         }
-        let new_snapshot = SnapshotFilePair::write(&self.0.directory, state, &existing_snapshots)?;
+        SnapshotFilePair::write(&self.0.directory, state, &existing_snapshots).map(Some)
+    }
+
+    /// Publishes a snapshot that this node wrote, and deletes those that it replaces. The caller holds `floor_lock`. Blocks.
+    fn keep_snapshot(&self, new_snapshot: SnapshotFilePair, index: &OffsetIndex) {
         let obsolete = if self.would_mix_downloads(&new_snapshot) {
             // It is written again until those downloads have failed.
             vec![new_snapshot]
         } else {
-            self.add_and_trim(new_snapshot, &state.offset_index)
+            self.add_and_trim(new_snapshot, index)
         };
         self.publish_snapshots();
         self.delete_snapshots(&obsolete);
-        Ok(())
     }
 
     /// Adds a snapshot that this node wrote, unless a leader sent a newer one meanwhile. Returns the
@@ -442,7 +462,6 @@ impl SnapshotStore {
         new_snapshot: SnapshotFilePair,
         index: &OffsetIndex,
     ) -> Vec<SnapshotFilePair> {
-        let _guard = self.0.floor_lock.blocking_lock();
         let now = self.0.clock.ticks();
         let retained_snapshots = &mut *lock(&self.0.retained_snapshots);
         if retained_snapshots.newest_snapshots.last().is_some_and(|last_pair| {
@@ -497,15 +516,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
     async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         self.snapshots.sync_log().await?;
-        let snapshots = self.snapshots.clone();
-        let state = self.state.clone();
-        let build = move || {
-            snapshots.build_snapshot(&state)?;
-            snapshots.open_newest()?.context("none is kept")
-        };
-        let result = tokio::task::spawn_blocking(build).await;
-        let result = result.context("the task that takes a snapshot panicked");
-        result.and_then(|result| result).map_err(|error| {
+        let result = self.snapshots.clone().build_snapshot(self.state.clone()).await;
+        result.map_err(|error| {
             let fault = &self.snapshots.0.fault_handler;
             fault.raise_fault(format!("cannot take a snapshot: {error:#}"));
             fault.to_io_error()

@@ -46,6 +46,7 @@ use super::peers::watch_host_names::watch_host_names;
 use super::publisher::Publisher;
 use super::snapshot::SnapshotStore;
 use super::{Quorum, QuorumEvents, QuorumInner, RunningState, openraft_config};
+use crate::environment::spawn_blocking;
 use crate::feed::PublishedState;
 use crate::ids::{QuorumView, Voter};
 use crate::security::ConnectionSecurity;
@@ -524,7 +525,7 @@ pub(super) async fn open_store(
     let fault = fault.clone();
     let clock = Arc::clone(clock);
     let publisher = publisher.clone();
-    let task = tokio::task::spawn_blocking(move || {
+    let task = spawn_blocking(move || {
         let snapshots = SnapshotStore::open(&directory, clock, fault.clone())?;
         let last_id = snapshots.last_log_id();
         let store = LogStore::open(

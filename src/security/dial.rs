@@ -8,13 +8,13 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use super::name_resolver::NameResolver;
 use super::tcp_connect::connect_to_host;
 use super::{ListenerSecurity, describe_tls_error};
+use crate::environment::TcpStream;
 use crate::ids::Endpoint;
 use crate::sasl::{SaslClient, SaslClientStep};
 use crate::settings::listeners::join;
@@ -42,7 +42,7 @@ pub(super) async fn connect_and_authenticate(
     let Endpoint { host, port, .. } = endpoint;
     let socket = connect_to_host(resolver, (host, *port), address, connect_timeout).await;
     let socket = socket.with_context(|| format!("{} cannot be reached", join(host, *port)))?;
-    sockets::set_socket_options(&socket)?;
+    sockets::set_stream_options(&socket)?;
     if security.tls.is_none() && security.sasl.is_none() {
         return Ok(ConnectionStream::Plain(socket));
     }

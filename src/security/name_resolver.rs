@@ -14,11 +14,12 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use std::{fmt, io, thread};
+use std::{fmt, io};
 
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+use crate::environment;
 use crate::locks::lock;
 use crate::metrics::node_findings::{FindingKind, NodeFindings};
 
@@ -242,9 +243,9 @@ impl NameResolver {
             return Err(io::Error::other(format!("{LOOKUPS_MAX} other look-ups have not ended")));
         }
         let (resolver, host) = (Arc::clone(&self.0), host.to_owned());
-        let look_up = move || {
+        let look_up = async move {
             let started_at = Instant::now();
-            let result = (resolver.look_up)(&host);
+            let result = environment::look_up(&host, &resolver.look_up).await;
             let duration = started_at.elapsed();
             drop(running_lookup);
             let mut hosts = lock(&resolver.hosts);
@@ -254,7 +255,7 @@ impl NameResolver {
                 hosts.remove(&host);
             }
         };
-        thread::Builder::new().name("name-lookup".to_owned()).spawn(look_up).map(drop)
+        environment::spawn_thread("name-lookup", look_up).map(drop)
     }
 }
 

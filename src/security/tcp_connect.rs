@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures::stream::{FuturesUnordered, StreamExt};
-use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 use super::name_resolver::{NameResolver, REFRESH_INTERVAL_MIN};
+use crate::environment::TcpStream;
 
 /// Connects to this address of a host, or else to the first of its addresses that accepts. The time limit begins when an
 /// address is known. The cause of an error is an [`io::Error`].

@@ -6,8 +6,9 @@ use std::task::{Context, Poll, ready};
 
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpStream;
 use tokio_rustls::{Accept, TlsStream};
+
+use crate::environment::TcpStream;
 
 /// An open connection.
 ///

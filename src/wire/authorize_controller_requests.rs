@@ -29,6 +29,7 @@ use futures::future::join_all;
 use crate::api;
 use crate::controller::kafka_request::KafkaRequest;
 use crate::controller::read_context;
+use crate::environment::spawn;
 use crate::ids::{ApiKey, COMMAND_CLIENT_ID};
 use crate::locks::lock;
 use crate::metrics::CloseReason;
@@ -193,7 +194,7 @@ impl ControllerAccess {
         if !cache.is_resolving {
             cache.is_resolving = true;
             let hosts = voters.hosts().map(str::to_owned).collect();
-            tokio::spawn(self.clone().resolve_hosts(hosts, Arc::clone(&context.clock)));
+            spawn(self.clone().resolve_hosts(hosts, Arc::clone(&context.clock)));
         }
         Admission::Resolving
     }

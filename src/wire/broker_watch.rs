@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use kafka_protocol::messages::FetchRequest;
 use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
 use crate::controller::kafka_request::KafkaRequest;
+use crate::environment::{TcpStream, spawn};
 use crate::feed::fetch;
 use crate::ids::{BrokerEpoch, BrokerId};
 use crate::locks::lock;
@@ -112,7 +112,7 @@ impl BrokerWatch {
         // A broker opens its listeners shortly before it is unfenced.
         if !registration.fenced && lock(&self.connections).begin_search(broker, epoch, now) {
             let end_points = registration.end_points.clone();
-            tokio::spawn(Arc::clone(self).watch_listeners(broker, epoch, from, end_points));
+            spawn(Arc::clone(self).watch_listeners(broker, epoch, from, end_points));
         }
     }
 
@@ -251,7 +251,7 @@ impl Drop for HeartbeatConnection {
         let Self { watch, broker, epoch, is_closed_by_broker: closed_by_broker } = self;
         let now = watch.context.clock.ticks();
         if lock(&watch.connections).close(*broker, *epoch, *closed_by_broker, now) {
-            tokio::spawn(Arc::clone(watch).probe_after_disconnect(*broker, *epoch, now));
+            spawn(Arc::clone(watch).probe_after_disconnect(*broker, *epoch, now));
         }
     }
 }
@@ -294,7 +294,7 @@ async fn connect_to_listeners(listeners: &[SocketAddr]) -> Option<TcpStream> {
     {
         return None;
     }
-    timeout(PROBE_TIMEOUT, TcpStream::connect(last_listener)).await.ok()?.ok()
+    timeout(PROBE_TIMEOUT, TcpStream::connect(*last_listener)).await.ok()?.ok()
 }
 
 /// The result that all attempts have in common. `None` if they differ, or without listeners.

@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, yield_now};
 
+use crate::environment::{TcpListener, TcpStream, spawn};
 use crate::ids::Endpoint;
 use crate::settings::listeners::join;
 use crate::sockets::{self, BoundPort};
@@ -77,10 +77,10 @@ impl KafkaListeners {
             listeners.iter().map(|listener| listener.socket.local_addr()).collect();
         let registry = ConnectionRegistry::new(class_limits, Arc::clone(&dispatcher.context.clock));
         let idle_ms = dispatcher.context.settings.connections_max_idle_ms;
-        let mut tasks = vec![tokio::spawn(close_idle_connections(Arc::clone(&registry), idle_ms))];
+        let mut tasks = vec![spawn(close_idle_connections(Arc::clone(&registry), idle_ms))];
         let names = listeners.iter().map(|listener| Arc::clone(&listener.name));
         let quotas = QuotaEnforcer::new(Arc::clone(&registry), names);
-        tasks.push(tokio::spawn(connection_quotas::refresh_quotas(
+        tasks.push(spawn(connection_quotas::refresh_quotas(
             dispatcher.context.clone(),
             Arc::clone(&quotas),
         )));
@@ -88,7 +88,7 @@ impl KafkaListeners {
         for listener in listeners {
             let registry = Arc::clone(&registry);
             let dispatcher = Arc::clone(&dispatcher);
-            tasks.push(tokio::spawn(accept_connections(
+            tasks.push(spawn(accept_connections(
                 listener,
                 registry,
                 Arc::clone(&quotas),
@@ -176,7 +176,7 @@ fn start_connection(
     registry: &Arc<ConnectionRegistry>,
     dispatcher: &Arc<Dispatcher>,
 ) -> io::Result<()> {
-    sockets::set_socket_options(&stream)?;
+    sockets::set_stream_options(&stream)?;
     let local_address = stream.local_addr()?;
     let security = dispatcher.security.at(&origin.listener);
     let authenticator = ConnectionAuthenticator::new(security.clone(), &dispatcher.logins);
@@ -195,7 +195,7 @@ fn start_connection(
         session,
         Arc::clone(dispatcher),
     );
-    tokio::spawn(async move {
+    spawn(async move {
         let reason = connection.await;
         tracing::debug!(%peer, why = ?reason, "connection closed");
         metrics.connection_closed(reason);

@@ -12,6 +12,7 @@ const BASE_MODULES: &[&str] = &[
     "text_normalization",
     "text_escaping",
     "input_grammar",
+    "environment",
     "time_and_random",
     "features",
     "refusal",
@@ -38,6 +39,7 @@ const RESERVED: &[(&str, &[&str])] = &[
     (
         "tokio",
         &[
+            "environment",
             "sockets",
             "security",
             "feed",
@@ -62,6 +64,7 @@ const RESERVED: &[(&str, &[&str])] = &[
     (
         "std::time",
         &[
+            "environment",
             "time_and_random",
             "sockets",
             "security",
@@ -78,9 +81,26 @@ const RESERVED: &[(&str, &[&str])] = &[
     ),
     (
         "std::thread",
-        &["security", "feed", "client", "controller", "quorum", "wire", "http", "node", "cli"],
+        &["environment", "feed", "client", "controller", "quorum", "wire", "http", "node", "cli"],
     ),
-    ("rand", &["time_and_random"]),
+    ("rand", &["environment", "time_and_random"]),
+    // The pure core has no environment.
+    (
+        "crate::environment",
+        &[
+            "time_and_random",
+            "sockets",
+            "security",
+            "feed",
+            "client",
+            "controller",
+            "quorum",
+            "wire",
+            "http",
+            "node",
+            "admin",
+        ],
+    ),
     ("x509_parser", &["tls"]),
     ("p12_keystore", &["tls"]),
 ];
@@ -92,6 +112,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("text_normalization", &[]),
     ("text_escaping", &[]),
     ("input_grammar", &[]),
+    ("environment", &["real_nodes_sim"]),
     ("time_and_random", &[]),
     ("features", &[]),
     ("refusal", &[]),

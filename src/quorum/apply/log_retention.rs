@@ -14,12 +14,12 @@ use anyhow::{Context, Result};
 use fjall::{AbstractTree, Keyspace};
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
-use tokio::task::spawn_blocking;
 
 use super::committed_log_reader::StoredLogHistory;
 use super::disk_shortage::{self, DiskShortage};
 use super::history_age::HistoryAge;
 use super::state_machine::StateMachine;
+use crate::environment::spawn_blocking;
 use crate::quorum::log::free_space::DiskSpace;
 use crate::quorum::log::offset_index::{INDEX_INTERVAL_BYTES, OffsetIndex};
 use crate::quorum::log::raft_log_storage::RaftLog;

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::store_layout::STORE_DIR;
+use crate::environment::spawn_blocking;
 use crate::quorum::fault_handler::FaultHandler;
 
 /// How often the directory is checked. What is acknowledged in between is only as safe as on the other nodes.
@@ -17,8 +18,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Checks until the node stops.
 pub(crate) async fn watch_directory(directory: PathBuf, fault: FaultHandler) {
     let store = directory.join(STORE_DIR);
-    let read_identity =
-        |store: PathBuf| tokio::task::spawn_blocking(move || device_and_inode(&store));
+    let read_identity = |store: PathBuf| spawn_blocking(move || device_and_inode(&store));
     let Ok(Ok(initial_inode)) = read_identity(store.clone()).await else { return };
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;

@@ -6,21 +6,22 @@ use std::time::Duration;
 
 use fjall::{Database, PersistMode};
 
+use crate::environment;
 use crate::quorum::fault_handler::FaultHandler;
 
 /// How often they are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Checks until the thread that writes the log reports its end. `path` is the path of the store.
-pub(crate) fn watch_database(
+pub(crate) async fn watch_database(
     database: Database,
-    path: &str,
-    done_receiver: &Receiver<()>,
-    fault: &FaultHandler,
+    path: String,
+    mut done_receiver: Receiver<()>,
+    fault: FaultHandler,
 ) {
     let mut has_failed = false;
     loop {
-        match done_receiver.recv_timeout(CHECK_INTERVAL) {
+        match environment::receive(&mut done_receiver, CHECK_INTERVAL).await {
             Ok(()) => return,
             Err(RecvTimeoutError::Disconnected) => {
                 return fault

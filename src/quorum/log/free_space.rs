@@ -8,10 +8,11 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use rustix::fs::{FallocateFlags, fallocate};
 use rustix::process::geteuid;
 
 use super::store_layout::{RESERVE_FILE, STORE_DIR};
+use crate::environment;
 
 /// The size of the reserve, or a tenth of the disk if that is less. A start writes the tables that are in the journal only.
 const RESERVE_BYTES_MAX: u64 = 64 << 20;
@@ -32,7 +33,7 @@ pub(crate) struct DiskSpace {
 impl DiskSpace {
     /// Of the disk with this directory; `None`: unknown.
     pub(crate) fn from_directory(directory: &Path) -> Option<Self> {
-        let disk = statvfs(directory).ok()?;
+        let disk = environment::file_system_usage(directory).ok()?;
         let free_bytes = if geteuid().is_root() { disk.f_bfree } else { disk.f_bavail };
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
         Some(Self { free_bytes: bytes(free_bytes), total_bytes: bytes(disk.f_blocks) })

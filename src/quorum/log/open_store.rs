@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::thread::JoinHandle;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
@@ -14,6 +13,7 @@ use super::quorum_state::{self, QuorumState};
 use super::raft_log_storage::{RaftLog, StoredLogState};
 use super::store_layout;
 use super::writer::{LogWriter, commit_batch};
+use crate::environment::ThreadHandle;
 use crate::files::{rename_file, sync_directory, sync_tree, temp_path};
 use crate::quorum::encoding::log_format_version;
 use crate::quorum::encoding::log_format_version::{LogFormatVersion, NewerFormatError};
@@ -107,7 +107,7 @@ pub(crate) struct LogStore {
     pub(crate) entries_keyspace: Keyspace,
     pub(crate) meta_keyspace: Keyspace,
     pub(crate) history_floor: u64,
-    writer_thread: JoinHandle<()>,
+    writer_thread: ThreadHandle,
 }
 
 impl LogStore {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use crate::environment;
 use crate::locks::lock;
 use crate::metrics::quorum_metrics::QuorumMetrics;
 
@@ -31,9 +32,10 @@ struct SyncState {
 
 impl SyncTimes {
     /// Runs a write that ends with one sync, and records its duration.
-    pub(crate) fn measure<T>(&self, sync: impl FnOnce() -> T) -> T {
+    pub(crate) async fn measure<T>(&self, sync: impl FnOnce() -> T) -> T {
         let started_at = Instant::now();
         lock(&self.state).running_since = Some(started_at);
+        environment::wait_for_disk().await;
         let result = sync();
         self.record(started_at, Instant::now());
         result
@@ -78,6 +80,8 @@ impl SyncTimes {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
+
     use super::*;
 
     #[test]
@@ -98,7 +102,7 @@ mod tests {
         let times = SyncTimes::default();
         lock(&times.state).running_since = Instant::now().checked_sub(Duration::from_secs(3));
         assert!(times.expected_time() >= Duration::from_secs(3));
-        times.measure(|| {});
+        times.measure(|| {}).now_or_never().unwrap();
         assert_eq!(times.running_time(), Duration::ZERO);
     }
 }

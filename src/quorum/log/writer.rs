@@ -21,18 +21,18 @@ use std::sync::mpsc::{
     Receiver, RecvTimeoutError, SyncSender, TrySendError, channel, sync_channel,
 };
 use std::sync::{Arc, Mutex};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use fjall::{AbstractTree, Database, Keyspace, OwnedWriteBatch, PersistMode};
 use tokio::sync::oneshot;
 
-use super::fjall_watchdog;
-use super::group_commit::{Callback, StoreOperation, WriteGroup, fail_operation};
+use super::fjall_watchdog::watch_database;
+use super::group_commit::{StoreOperation, WriteGroup, fail_operation};
 use super::quorum_state::{HardState, QuorumState};
 use super::store_layout;
 use super::sync_times::SyncTimes;
+use crate::environment::{self, ThreadHandle};
 use crate::locks::lock;
 use crate::quorum::encoding::raft_values;
 use crate::quorum::fault_handler::FaultHandler;
@@ -85,7 +85,7 @@ impl LogWriter {
         state: QuorumState,
         committed_id: Option<LogId>,
         fault: FaultHandler,
-    ) -> Result<(Self, JoinHandle<()>)> {
+    ) -> Result<(Self, ThreadHandle)> {
         let (queue, operations) = sync_channel(QUEUE_MAX);
         let hard_state = state.hard_state();
         let progress = Arc::new(Mutex::new(WriterProgress {
@@ -105,23 +105,18 @@ impl LogWriter {
             fault_handler: fault.clone(),
         };
         let (done_sender, done_receiver) = channel();
-        let watched_db = thread.database.clone();
-        let watchdog_fault = fault.clone();
         let path = thread.database_path().display().to_string();
-        let watchdog = std::thread::Builder::new()
-            .name("raft-log-watch".to_owned())
-            .spawn(move || {
-                fjall_watchdog::watch_database(watched_db, &path, &done_receiver, &watchdog_fault)
-            })
+        let watch = watch_database(thread.database.clone(), path, done_receiver, fault.clone());
+        let watchdog = environment::spawn_thread("raft-log-watch", watch)
             .context("cannot start the thread that watches the store")?;
-        let handle = std::thread::Builder::new()
-            .name("raft-log".to_owned())
-            .spawn(move || {
-                thread.run(&operations);
-                // The thread may have ended already after a fault.
-                done_sender.send(()).ok();
-                watchdog.join().ok();
-            })
+        let write = async move {
+            thread.run(operations).await;
+            // The thread may have ended already after a fault.
+            done_sender.send(()).ok();
+            environment::wake_threads();
+            watchdog.join().ok();
+        };
+        let handle = environment::spawn_thread("raft-log", write)
             .context("cannot start the thread that writes the log")?;
         Ok((Self { queue, progress, sync_times, fault_handler: fault }, handle))
     }
@@ -129,7 +124,7 @@ impl LogWriter {
     /// Queues an operation. If the thread has ended, the operation's callback gets the error.
     pub(crate) fn send(&self, op: StoreOperation) {
         let rejected_op = match self.queue.try_send(Box::new(op)) {
-            Ok(()) => return,
+            Ok(()) => return environment::wake_threads(),
             // Waiting here stops the raft task, which is right if the disk has stopped.
             Err(TrySendError::Full(op)) => match self.queue.send(op) {
                 Ok(()) => return,
@@ -180,65 +175,63 @@ struct WriterThread {
 }
 
 impl WriterThread {
-    fn run(mut self, operations: &Receiver<Box<StoreOperation>>) {
-        loop {
-            let is_full = self.entries_keyspace.tree.active_memtable().size() >= FLUSH_BYTES_MIN
-                && self.entries_keyspace.sealed_memtable_count() == 0;
-            let first_operation =
-                match operations.recv_timeout(if is_full { FLUSH_DELAY } else { IDLE_TIMEOUT }) {
-                    Ok(op) => Some(op),
-                    Err(RecvTimeoutError::Timeout) if is_full => {
-                        if let Err(error) = self.entries_keyspace.rotate_memtable() {
-                            return self.fail_all_operations(
-                                &error.into(),
-                                Vec::new(),
-                                Some(operations),
-                            );
-                        }
-                        continue;
-                    }
-                    Err(RecvTimeoutError::Timeout) => None,
-                    Err(RecvTimeoutError::Disconnected) => break,
-                };
-            let mut group = WriteGroup::collect_operations(first_operation, operations);
-            let callbacks = std::mem::take(&mut group.callbacks);
-            let stop = group.should_stop;
-            match self.write_group(group) {
-                Ok(()) => {
-                    callbacks.into_iter().for_each(|callback| callback.complete(Ok(())));
-                    // The watermark may be late, so nothing waits for it.
-                    if let Err(error) = self.raise_watermark() {
-                        return self.fail_all_operations(
-                            &error,
-                            Vec::new(),
-                            (!stop).then_some(operations),
-                        );
-                    }
-                }
-                Err(error) => {
-                    return self.fail_all_operations(
-                        &error,
-                        callbacks,
-                        (!stop).then_some(operations),
-                    );
-                }
-            }
-            if stop {
-                break;
+    /// Writes until the stop. After an error it fails all operations instead.
+    async fn run(mut self, mut operations: Receiver<Box<StoreOperation>>) {
+        let mut group = WriteGroup::default();
+        let Err(error) = self.write_until_stop(&mut operations, &mut group).await else {
+            return tracing::debug!("the log is closed");
+        };
+        self.fault_handler.raise_fault(format!(
+            "cannot write the log in {}: {error:#}",
+            self.database_path().display()
+        ));
+        for callback in group.callbacks {
+            callback.complete(Err(self.fault_handler.to_io_error()));
+        }
+        while !group.should_stop {
+            match environment::receive(&mut operations, IDLE_TIMEOUT).await.map(|op| *op) {
+                Ok(StoreOperation::Stop) | Err(RecvTimeoutError::Disconnected) => return,
+                Ok(op) => fail_operation(op, &self.fault_handler),
+                Err(RecvTimeoutError::Timeout) => {}
             }
         }
-        // A regular end: the marks that the last group left out are written, too.
-        let result = self.write_group(WriteGroup::default()).and_then(|()| self.raise_watermark());
-        if let Err(error) = result.and_then(|()| self.quorum_state.sync()) {
-            self.fail_all_operations(&error, Vec::new(), None);
-        }
-        tracing::debug!("the log is closed");
     }
 
-    fn write_group(&mut self, group: WriteGroup) -> Result<()> {
-        let committed_id = self.committed_after_group(&group);
+    /// After an error, `group` has the callbacks that still wait.
+    async fn write_until_stop(
+        &mut self,
+        operations: &mut Receiver<Box<StoreOperation>>,
+        group: &mut WriteGroup,
+    ) -> Result<()> {
+        while !group.should_stop {
+            let is_full = self.entries_keyspace.tree.active_memtable().size() >= FLUSH_BYTES_MIN
+                && self.entries_keyspace.sealed_memtable_count() == 0;
+            let time_limit = if is_full { FLUSH_DELAY } else { IDLE_TIMEOUT };
+            let first_operation = match environment::receive(operations, time_limit).await {
+                Ok(op) => Some(op),
+                Err(RecvTimeoutError::Timeout) if is_full => {
+                    self.entries_keyspace.rotate_memtable()?;
+                    continue;
+                }
+                Err(RecvTimeoutError::Timeout) => None,
+                Err(RecvTimeoutError::Disconnected) => Some(Box::new(StoreOperation::Stop)),
+            };
+            *group = WriteGroup::collect_operations(first_operation, operations);
+            self.write_group(group).await?;
+            group.callbacks.drain(..).for_each(|callback| callback.complete(Ok(())));
+            // The watermark may be late, so nothing waits for it.
+            self.raise_watermark()?;
+        }
+        // A regular end: the marks that the last group left out are written, too.
+        self.write_group(&mut WriteGroup::default()).await?;
+        self.raise_watermark()?;
+        self.quorum_state.sync()
+    }
+
+    async fn write_group(&mut self, group: &mut WriteGroup) -> Result<()> {
+        let committed_id = self.committed_after_group(group);
         let mut batch = self.database.batch();
-        for (index, entry) in group.entries {
+        for (index, entry) in std::mem::take(&mut group.entries) {
             match entry {
                 Some(entry) => {
                     batch.insert(&self.entries_keyspace, store_layout::log_key(index), entry)
@@ -269,7 +262,7 @@ impl WriterThread {
             batch.insert(&self.meta_keyspace, store_layout::META_COMMITTED, value);
         }
         if !batch.is_empty() {
-            self.sync_times.measure(|| commit_batch(batch))?;
+            self.sync_times.measure(|| commit_batch(batch)).await?;
         }
         self.committed_on_disk = committed_id;
         if let Some(sequence) = group.append_sequence {
@@ -280,7 +273,7 @@ impl WriterThread {
         };
         // The watermark first, so that the sync of the vote covers it.
         self.raise_watermark()?;
-        self.sync_times.measure(|| self.quorum_state.save_vote(vote))
+        self.sync_times.measure(|| self.quorum_state.save_vote(vote)).await
     }
 
     /// The newest committed log id whose entry is on the disk after this group.
@@ -302,29 +295,6 @@ impl WriterThread {
         Ok(())
     }
 
-    /// Fails all waiting operations and all later ones, until the stop. `remaining_operations` is `None` if the stop came
-    /// already.
-    fn fail_all_operations(
-        &self,
-        error: &anyhow::Error,
-        callbacks: Vec<Callback>,
-        remaining_operations: Option<&Receiver<Box<StoreOperation>>>,
-    ) {
-        self.fault_handler.raise_fault(format!(
-            "cannot write the log in {}: {error:#}",
-            self.database_path().display()
-        ));
-        for callback in callbacks {
-            callback.complete(Err(self.fault_handler.to_io_error()));
-        }
-        for op in remaining_operations.into_iter().flatten() {
-            if matches!(*op, StoreOperation::Stop) {
-                return;
-            }
-            fail_operation(*op, &self.fault_handler);
-        }
-    }
-
     fn database_path(&self) -> &std::path::Path {
         // `<directory>/raft/keyspaces/<id>`; operators know the directory.
         let path = self.entries_keyspace.path();
@@ -341,6 +311,7 @@ pub(crate) fn commit_batch(batch: OwnedWriteBatch) -> Result<()> {
 mod tests {
     use std::path::Path;
 
+    use futures::FutureExt;
     use openraft::storage::IOFlushed;
 
     use super::*;
@@ -403,7 +374,7 @@ mod tests {
         group.add(append(&[(1, 0xa1), (2, 0xa2), (3, 0xa3)]));
         group.add(StoreOperation::Truncate { first_index: 2, last_index: 3 });
         group.add(append(&[(2, 0xb2)]));
-        thread.write_group(group).unwrap();
+        thread.write_group(&mut group).now_or_never().unwrap().unwrap();
         let stored_byte = |index| {
             thread.entries_keyspace.get(store_layout::log_key(index)).unwrap().map(|entry| entry[0])
         };
@@ -436,7 +407,7 @@ mod tests {
                     StoreOperation::Append { append_sequence, entries, committed_id, callback };
                 group.add(op);
             }
-            thread.write_group(group).unwrap();
+            thread.write_group(&mut group).now_or_never().unwrap().unwrap();
             let stored_bytes = meta.get(store_layout::META_COMMITTED).unwrap()?;
             raft_values::decode_log_id(&stored_bytes)
                 .unwrap()
@@ -464,7 +435,7 @@ mod tests {
         let thread = writer_thread(directory.path());
         let log = thread.entries_keyspace.clone();
         let (operations, queue) = sync_channel(QUEUE_MAX);
-        let handle = std::thread::spawn(move || thread.run(&queue));
+        let handle = environment::spawn_thread("raft-log", thread.run(queue)).unwrap();
         let append = |index, bytes| {
             let entries = vec![(index, vec![0; bytes])];
             let callback = IOFlushed::noop();

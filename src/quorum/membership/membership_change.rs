@@ -14,6 +14,7 @@ use openraft::{ChangeMembers, Instant, Raft, ReadPolicy};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time;
 
+use crate::environment::spawn;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::latencies::Latencies;
 use crate::quorum::openraft_types::{Member, Membership, StoredMembership, TypeConfig};
@@ -110,7 +111,7 @@ impl MembershipChanges {
     ) -> Result<(), Refusal> {
         let changes = self.clone();
         let old_membership = self.effective_membership();
-        let task = tokio::spawn(async move {
+        let task = spawn(async move {
             let result = match change.await {
                 Ok(()) => Ok(()),
                 Err(error) => {

@@ -6,9 +6,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use openraft::Raft;
-use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
+use crate::environment::spawn_blocking;
 use crate::image::Image;
 use crate::metrics::node_findings::FindingKind;
 use crate::quorum::apply::state_machine::StateMachine;

@@ -17,6 +17,7 @@ use bytes::{BufMut, Bytes};
 use tokio::time::sleep;
 
 use super::identity_check::PeerIdentities;
+use crate::environment::spawn_blocking;
 use crate::files::{read_small_file, write_durably};
 use crate::locks::lock;
 use crate::quorum::encoding::byte_reader::ByteReader;
@@ -66,7 +67,7 @@ impl PeerHardStatesFile {
     /// node.
     pub(crate) async fn write(&self) {
         let states_file = self.clone();
-        let task = tokio::task::spawn_blocking(move || {
+        let task = spawn_blocking(move || {
             let _guard = lock(&states_file.write_lock);
             let mut states = states_file.identities.hard_states().all_hard_states();
             // Deleted directories would otherwise accumulate.

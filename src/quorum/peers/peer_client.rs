@@ -13,6 +13,7 @@ use super::identity_check::PeerReply;
 use super::link_progress::Link;
 use super::peer_connection::PeerConnection;
 use super::raft_network::PeerNetwork;
+use crate::environment::spawn;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::PeerStatus;
@@ -79,7 +80,7 @@ impl PeerClient {
         }
         let (attempt, pool) = (self.open_connection(), pool.clone());
         let (sender, receiver) = oneshot::channel();
-        tokio::spawn(async move {
+        spawn(async move {
             if let Err(Ok(connection)) = sender.send(attempt.await) {
                 pool.put_back(target, connection);
             }

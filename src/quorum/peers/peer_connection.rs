@@ -263,6 +263,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
+    use crate::environment;
     use crate::ids::Uuid;
 
     /// More than the socket buffers hold.
@@ -314,7 +315,10 @@ mod tests {
         let response = response_frame(correlation, 10);
         let (half, second_half) = response.split_at(9);
         peer.write_all(half).await.unwrap();
-        let ConnectionStream::Plain(socket) = &connection.stream else { panic!("it has no TLS") };
+        let ConnectionStream::Plain(environment::TcpStream::Real(socket)) = &connection.stream
+        else {
+            panic!("it has no TLS")
+        };
         socket.readable().await.unwrap();
         let expired_start = Instant::now().checked_sub(connection.time_limit);
         connection.wait_started_at = expired_start;

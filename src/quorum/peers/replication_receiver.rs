@@ -14,8 +14,8 @@ use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use tokio::sync::{Mutex, RwLock};
-use tokio::task::spawn_blocking;
 
+use crate::environment::spawn_blocking;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::divergence::{Divergence, OtherLog};
 use crate::quorum::encoding::peer_messages::SnapshotStep;

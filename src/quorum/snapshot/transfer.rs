@@ -9,9 +9,9 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
 use openraft::storage::Snapshot;
-use tokio::task::spawn_blocking;
 
 use super::raft_state_file::{RAFT_STATE_BYTES_MAX, RaftStateFile, SnapshotSummary};
+use crate::environment::spawn_blocking;
 use crate::feed::deletable_file::DeletableFile;
 use crate::feed::metadata_log::MetadataLog;
 use crate::feed::snapshot_file::{self, CHUNK_BYTES_MAX, SnapshotId};

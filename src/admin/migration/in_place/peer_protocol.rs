@@ -17,7 +17,6 @@ use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -25,6 +24,7 @@ use tokio::time::{sleep, timeout};
 use super::stages::{PeerState, VoterReport};
 use crate::client::quorum_description::HostAndPort;
 use crate::client::single_controller_connection::ControllerConnection;
+use crate::environment::{TcpListener, TcpStream};
 use crate::ids::ApiKey;
 use crate::ids::header::RequestFrameHeader;
 use crate::security::{ConnectionSecurity, ListenerSecurity};
@@ -92,7 +92,7 @@ impl ReportServer {
 
     /// Ends with the error that closes the connection.
     async fn serve_connection(&self, socket: TcpStream) -> Result<()> {
-        sockets::set_socket_options(&socket)?;
+        sockets::set_stream_options(&socket)?;
         let mut stream = self.security.accept(socket);
         self.serve_request(&mut stream, REQUEST_TIMEOUT).await?;
         let is_authorized = self.authorize_peer(&stream).is_ok();

@@ -1,0 +1,99 @@
+//! The environment of a real process.
+
+use std::net::SocketAddr;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant, SystemTime};
+use std::{io, thread};
+
+use futures::FutureExt;
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
+use rustix::fs::StatVfs;
+use rustix::net::sockopt;
+pub(crate) use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::runtime::Runtime;
+use tokio::task::JoinHandle;
+pub(crate) use tokio::task::{spawn, spawn_blocking};
+
+pub(crate) type ThreadHandle = thread::JoinHandle<()>;
+
+/// Runs `work` on a blocking thread of this runtime.
+pub(crate) fn spawn_blocking_on<T: Send + 'static>(
+    runtime: &Runtime,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
+    runtime.spawn_blocking(work)
+}
+
+/// Runs `work` on a new thread. It is a future only so that the simulation can run it as a task, and it may await nothing but
+/// [`receive`], [`wait_for_disk`] and [`look_up`], which block.
+pub(crate) fn spawn_thread(
+    name: &str,
+    work: impl Future<Output = ()> + Send + 'static,
+) -> io::Result<ThreadHandle> {
+    let run = || work.now_or_never().expect("the work of a thread blocks, and is never pending");
+    thread::Builder::new().name(name.to_owned()).spawn(run)
+}
+
+/// Waits for the next message to a thread. Its sender calls [`wake_threads`].
+#[expect(clippy::needless_pass_by_ref_mut, reason = "only this kind of reference is `Send`")]
+pub(crate) async fn receive<T>(
+    receiver: &mut Receiver<T>,
+    time_limit: Duration,
+) -> Result<T, RecvTimeoutError> {
+    receiver.recv_timeout(time_limit)
+}
+
+/// Follows a message to a thread. A real thread wakes by itself.
+pub(crate) fn wake_threads() {}
+
+/// Precedes a sync. A real sync takes its time by itself.
+pub(crate) async fn wait_for_disk() {}
+
+/// The addresses of a host name, as `system_lookup` finds them.
+pub(crate) async fn look_up(
+    host: &str,
+    system_lookup: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>>,
+) -> io::Result<Vec<SocketAddr>> {
+    system_lookup(host)
+}
+
+/// A socket that is bound to this address, and does not listen yet.
+pub(crate) fn bind_socket(address: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    if address.is_ipv6() {
+        // The socket also accepts IPv4, as in Java, whatever net.ipv6.bindv6only says.
+        sockopt::set_ipv6_v6only(&socket, false)?;
+    }
+    socket.bind(address)?;
+    Ok(socket)
+}
+
+/// Sets the options of a connection with `set_options`, among which is this limit for data that is not acknowledged.
+pub(crate) fn configure_stream(
+    stream: &TcpStream,
+    _unacknowledged_time_max: Duration,
+    set_options: impl FnOnce(&TcpStream) -> io::Result<()>,
+) -> io::Result<()> {
+    set_options(stream)
+}
+
+#[expect(clippy::disallowed_methods, reason = "this is the one place that reads the clock")]
+pub(crate) fn wall_clock_time() -> SystemTime {
+    SystemTime::now()
+}
+
+#[expect(clippy::disallowed_methods, reason = "this is the one place that reads the clock")]
+pub(crate) fn monotonic_time() -> Instant {
+    Instant::now()
+}
+
+pub(crate) fn random_generator() -> SmallRng {
+    SmallRng::from_os_rng()
+}
+
+/// The size and the free space of the file system with this directory.
+pub(crate) fn file_system_usage(directory: &std::path::Path) -> io::Result<StatVfs> {
+    Ok(rustix::fs::statvfs(directory)?)
+}

@@ -1,0 +1,345 @@
+//! What must hold while faults last. The checks know the faults, and judge by them which voters could work together.
+//!
+//! A *working majority* is a majority of the voters that run, sync within a second, and reach each other on links with a round trip
+//! of at most 400 ms and a loss of at most 5 %. It lasts until anything about these nodes or links changes.
+//!
+//! | check | what holds |
+//! |---|---|
+//! | `writes` | With a working majority, a write succeeds within [`Group::time_limit`]. |
+//! | `catch-up` | A voter that its leader reaches gets the log, also on a thin link. |
+//! | `fencing` | No broker is fenced while all brokers reach a working majority. |
+//! | `calm` | A leader that belongs to a working majority, and that all brokers reach, stays. |
+//! | `elections` | While nothing changes, elections become rare. |
+//! | `false health` | The status is not healthy after writes have failed for 10 seconds. |
+//! | `false alarm` | The status is healthy soon after the last fault. |
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use tokio::time::{interval, sleep};
+
+use super::clients::LARGE_PACKET_BYTES;
+use super::cluster::Cluster;
+use super::faults::FaultKind;
+use super::hosts::Host;
+use super::network::LinkCondition;
+use super::world;
+use crate::ids::{Epoch, Offset};
+
+const SYNC_TIME_MAX: Duration = Duration::from_secs(1);
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(400);
+const LOSS_PERCENT_MAX: u32 = 5;
+/// Writes resume within this time and so many rounds. A round is a sync, a round trip and a look-up.
+const RESUME_TIME: (Duration, u32) = (Duration::from_secs(15), 20);
+/// A session, and the heartbeat before it.
+const SESSION_TIME: Duration = Duration::from_secs(11);
+/// While nothing changes there may be so many elections, and one more in each such time.
+const ELECTIONS_MAX: (usize, Duration) = (5, Duration::from_secs(30));
+const FALSE_HEALTH_TIME: Duration = Duration::from_secs(10);
+const FALSE_ALARM_TIME: Duration = Duration::from_secs(90);
+/// These problems count what has happened in the last minutes.
+const PROBLEMS_OF_THE_PAST: [&str; 2] = ["frequent_elections", "flapping_brokers"];
+
+const WRITE_INTERVAL: Duration = Duration::from_millis(500);
+const STATUS_INTERVAL: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Hosts that work, and that reach each other.
+#[derive(Clone)]
+struct Group {
+    members: Vec<Host>,
+    /// Nothing about them has changed since.
+    since: Duration,
+    round_time: Duration,
+    /// The rate of their thinnest link.
+    bytes_per_second: Option<u32>,
+    has_loss: bool,
+}
+
+impl Group {
+    /// The time within which they elect a leader, and get and commit a log with so many megabytes.
+    fn time_limit(&self, megabytes: u32) -> Duration {
+        let thin_time = self.bytes_per_second.map(|rate| Duration::from_secs(2_000_000) / rate);
+        let megabyte_time =
+            Duration::from_millis(100) + self.round_time + thin_time.unwrap_or_default();
+        RESUME_TIME.0 + self.round_time * RESUME_TIME.1 + megabyte_time * megabytes
+    }
+}
+
+/// Writes, asks for the status and checks, for as long as it is polled.
+pub(super) async fn watch(cluster: &Cluster) {
+    let mut checks =
+        Checks { cluster, began_at: world::elapsed(), goals: BTreeMap::new(), judged_epoch: 0 };
+    let check = async {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            checks.check_all();
+        }
+    };
+    tokio::join!(check, keep_writing(cluster), check_false_health(cluster));
+}
+
+/// Writes to each node in turn, whether earlier writes have a response or not.
+async fn keep_writing(cluster: &Cluster) {
+    for number in 0.. {
+        let nodes = cluster.hosts();
+        let bytes = if number % 7 < 2 { LARGE_PACKET_BYTES } else { 0 };
+        cluster.clients.write(nodes[number % nodes.len()], bytes);
+        sleep(WRITE_INTERVAL).await;
+    }
+}
+
+async fn check_false_health(cluster: &Cluster) {
+    let began_at = world::elapsed();
+    let (mut timer, mut requests) = (interval(STATUS_INTERVAL), FuturesUnordered::new());
+    for number in 0.. {
+        let nodes = cluster.hosts();
+        let node = nodes[number % nodes.len()];
+        requests.push(async move {
+            let asked_at = world::elapsed();
+            let health = cluster.clients.status(node).await.unwrap().flatten();
+            let gap = asked_at.saturating_sub(cluster.observed().last_write.1.max(began_at));
+            if health.is_some_and(|health| health.problems.is_empty()) && gap > FALSE_HEALTH_TIME {
+                let text = format!("{node} says healthy after {gap:.1?} without a write");
+                world::fail("false health", text);
+            }
+        });
+        loop {
+            tokio::select! {
+                _ = timer.tick() => break,
+                Some(()) = requests.next() => {}
+            }
+        }
+    }
+}
+
+/// Waits until the status is healthy. No fault is in force.
+pub(super) async fn check_false_alarm(cluster: &Cluster) {
+    let began_at = world::elapsed();
+    loop {
+        let health = cluster.clients.status(cluster.last_leader()).await.unwrap().flatten();
+        let problems = health.map_or_else(
+            || vec!["no response".to_owned()],
+            |health| {
+                let problems = health.problems.into_iter();
+                let problems = problems.filter(|it| !PROBLEMS_OF_THE_PAST.contains(&&*it.name));
+                problems.map(|it| format!("{}: {}", it.name, it.summary)).collect()
+            },
+        );
+        if problems.is_empty() {
+            return;
+        }
+        if world::elapsed() - began_at > FALSE_ALARM_TIME {
+            let text =
+                format!("{FALSE_ALARM_TIME:?} after the last fault: {}", problems.join("; "));
+            world::fail("false alarm", text);
+        }
+        sleep(STATUS_INTERVAL).await;
+    }
+}
+
+struct Checks<'a> {
+    cluster: &'a Cluster,
+    began_at: Duration,
+    /// For each node, an offset that it has not reached, and since when the leader has it.
+    goals: BTreeMap<Host, (Offset, Duration)>,
+    /// The newest epoch whose end has been judged.
+    judged_epoch: Epoch,
+}
+
+impl Checks<'_> {
+    fn check_all(&mut self) {
+        let majorities = self.working_majorities();
+        self.check_writes(&majorities);
+        self.check_catch_up();
+        self.check_fencing(&majorities);
+        self.check_calm(&majorities);
+        self.check_elections();
+    }
+
+    fn check_writes(&self, majorities: &[Group]) {
+        let observed = self.cluster.observed();
+        for group in majorities {
+            let gap = world::elapsed() - group.since.max(observed.last_write.0);
+            if gap > group.time_limit(observed.burst_megabytes) {
+                let ids: Vec<_> = group.members.iter().map(|host| host.0).collect();
+                world::fail(
+                    "writes",
+                    format_args!("none for {gap:.1?}, although nodes {ids:?} work"),
+                );
+            }
+        }
+    }
+
+    fn check_catch_up(&mut self) {
+        let now = world::elapsed();
+        let Some((_, leader)) =
+            self.cluster.observed().leaders.last_key_value().map(|(e, l)| (*e, *l))
+        else {
+            return;
+        };
+        let Some(leader_state) = self.cluster.state(leader.host).filter(|it| it.quorum.active)
+        else {
+            return self.goals.clear();
+        };
+        for host in self.cluster.hosts().into_iter().filter(|host| *host != leader.host) {
+            let end = self.cluster.state(host).map_or(0, |state| state.image.end_offset());
+            let new_goal = (leader_state.image.end_offset(), now);
+            let (goal, since) = *self.goals.entry(host).or_insert(new_goal);
+            if end >= goal {
+                self.goals.insert(host, new_goal);
+            } else if let Some(pair) = self.group(&[leader.host, host]) {
+                let lag = now - since.max(pair.since).max(leader.since);
+                if lag > pair.time_limit(self.cluster.observed().burst_megabytes) {
+                    world::fail(
+                        "catch-up",
+                        format_args!("{host} lacks offset {goal} for {lag:.1?}"),
+                    );
+                }
+            }
+        }
+    }
+
+    fn check_fencing(&self, majorities: &[Group]) {
+        let fenced_brokers = std::mem::take(&mut self.cluster.observed().fenced_brokers);
+        let Some(broker) = fenced_brokers.first() else { return };
+        for group in majorities {
+            let since = self.reached_by_brokers_since(&group.members).map(|it| it.max(group.since));
+            if since.is_some_and(|since| world::elapsed() - since > SESSION_TIME) {
+                let ids: Vec<_> = group.members.iter().map(|host| host.0).collect();
+                world::fail(
+                    "fencing",
+                    format_args!("{broker} is fenced, and reaches nodes {ids:?}"),
+                );
+            }
+        }
+    }
+
+    fn check_calm(&mut self, majorities: &[Group]) {
+        let ended_term = {
+            let observed = self.cluster.observed();
+            let terms = observed.leaders.range(self.judged_epoch + 1..);
+            let mut ended_terms = terms.filter_map(|(epoch, leader)| {
+                Some((*epoch, *leader, *observed.epochs.range(epoch + 1..).next()?.1))
+            });
+            ended_terms.next()
+        };
+        let Some((epoch, leader, ended_at)) = ended_term else { return };
+        self.judged_epoch = epoch;
+        let Some(reached_since) = self.reached_by_brokers_since(&[leader.host]) else { return };
+        if self.cluster.faults.borrow().changing_voter.is_some() {
+            return;
+        }
+        for group in
+            majorities.iter().filter(|it| it.members.contains(&leader.host) && !it.has_loss)
+        {
+            let time = ended_at.saturating_sub(group.since.max(reached_since).max(leader.since));
+            if time > group.time_limit(0) {
+                world::fail(
+                    "calm",
+                    format_args!("{} is replaced after {time:.1?} of work", leader.host),
+                );
+            }
+        }
+    }
+
+    fn check_elections(&self) {
+        let faults = self.cluster.faults.borrow();
+        let changes = faults.host_changed_at.iter().chain(faults.link_changed_at.as_flattened());
+        let since = changes.copied().fold(self.began_at, Duration::max);
+        let count = self.cluster.observed().epochs.values().filter(|time| **time > since).count();
+        let time = world::elapsed() - since;
+        if count > ELECTIONS_MAX.0 + time.div_duration_f64(ELECTIONS_MAX.1) as usize {
+            world::fail(
+                "elections",
+                format_args!("{count} in {time:.1?}, in which nothing has changed"),
+            );
+        }
+    }
+
+    /// While a voter is added or removed, a majority must be one with it and without it.
+    fn working_majorities(&self) -> Vec<Group> {
+        let voters: Vec<Host> =
+            self.cluster.observed().voters.iter().map(|voter| Host(voter.id.0 as usize)).collect();
+        let changing_voter = self.cluster.faults.borrow().changing_voter;
+        let mut voter_sets = vec![voters.clone()];
+        if let Some(changing_voter) = changing_voter {
+            let others: Vec<_> =
+                voters.iter().copied().filter(|it| *it != changing_voter).collect();
+            voter_sets = vec![[&others[..], &[changing_voter]].concat(), others];
+        }
+        let working_voters: Vec<_> =
+            voters.into_iter().filter(|host| self.group(&[*host]).is_some()).collect();
+        let subsets = (1..1_u32 << working_voters.len()).map(|bits| {
+            let members =
+                working_voters.iter().enumerate().filter(|(index, _)| bits >> index & 1 == 1);
+            members.map(|(_, host)| *host).collect::<Vec<_>>()
+        });
+        let is_majority = |members: &Vec<Host>| {
+            let count_in = |set: &[Host]| members.iter().filter(|host| set.contains(host)).count();
+            voter_sets.iter().all(|set| 2 * count_in(set) > set.len())
+        };
+        let groups = subsets.filter(is_majority).filter_map(|members| self.group(&members));
+        groups.filter(|group| group.bytes_per_second.is_none()).collect()
+    }
+
+    /// These voters as a group, if each works and they reach each other.
+    fn group(&self, members: &[Host]) -> Option<Group> {
+        let (cluster, faults) = (self.cluster, self.cluster.faults.borrow());
+        let mut group = Group {
+            members: members.to_vec(),
+            since: self.began_at.max(cluster.observed().voters_changed_at),
+            round_time: Duration::ZERO,
+            bytes_per_second: None,
+            has_loss: false,
+        };
+        let mut round_trip = Duration::ZERO;
+        for host in members {
+            let condition = world::with(|world| world.conditions[host.0]);
+            let started_at = cluster.process_of(*host, |running| running.started_at)?;
+            let knows_names =
+                !condition.do_lookups_fail || faults.has_resolved_names(*host, started_at);
+            let works = cluster.is_running(*host)
+                && !cluster.is_stopping(*host)
+                && !faults.has(*host, |kind| kind == FaultKind::Pause)
+                && cluster.observed().is_known_voter(*host)
+                && condition.sync_time <= SYNC_TIME_MAX
+                && knows_names;
+            if !works {
+                return None;
+            }
+            group.since = group.since.max(faults.host_changed_at[host.0]).max(started_at);
+            group.round_time = group.round_time.max(condition.sync_time + condition.lookup_time);
+            for peer in members.iter().filter(|peer| *peer != host) {
+                let link = working_link(*host, *peer)?;
+                group.since = group.since.max(faults.link_changed_at[host.0][peer.0]);
+                group.bytes_per_second =
+                    group.bytes_per_second.into_iter().chain(link.bytes_per_second).min();
+                group.has_loss |= link.loss_percent > 0;
+                round_trip = round_trip.max(world::with(|it| it.network.round_trip(*host, *peer)));
+            }
+        }
+        group.round_time += round_trip;
+        Some(group)
+    }
+
+    /// Since when all brokers have flawless links to these nodes.
+    fn reached_by_brokers_since(&self, nodes: &[Host]) -> Option<Duration> {
+        let faults = self.cluster.faults.borrow();
+        let pairs = nodes.iter().flat_map(|node| Host::BROKERS.map(|broker| (*node, broker)));
+        let mut links = pairs.flat_map(|(node, broker)| [(node, broker), (broker, node)]);
+        links.try_fold(Duration::ZERO, |since, (from, to)| {
+            working_link(from, to).map(|_| since.max(faults.link_changed_at[from.0][to.0]))
+        })
+    }
+}
+
+fn working_link(from: Host, to: Host) -> Option<LinkCondition> {
+    let (link, round_trip) =
+        world::with(|it| (it.network.link(from, to), it.network.round_trip(from, to)));
+    let is_broken = link.is_cut || link.is_refusing || link.drops_large_packets;
+    (!is_broken && link.loss_percent <= LOSS_PERCENT_MAX && round_trip <= ROUND_TRIP_MAX)
+        .then_some(link)
+}

@@ -1,0 +1,316 @@
+//! The controllers of a simulation: their configurations, disks and processes, under the faults that are in force.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use tokio::sync::{oneshot, watch};
+use tokio::time::sleep;
+
+use super::brokers;
+use super::clients::Clients;
+use super::faults::ActiveFaults;
+use super::hosts::{Host, PORT};
+use super::process::Process;
+use super::safety::Observations;
+use super::world::{self, Outcome};
+use crate::cli::load_settings_without_environment;
+use crate::feed::PublishedState;
+use crate::locks::lock;
+use crate::node::{RunningNode, open_directory};
+use crate::quorum::Quorum;
+
+pub(super) const CLUSTER_ID: &str = "Vk6P8j9jT_iZI0y0_b0KCA";
+/// A scenario waits no longer than this for something to happen.
+const WAIT_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// A cluster without faults.
+#[derive(Clone, Debug)]
+pub(super) struct Setup {
+    pub(super) voter_count: usize,
+    /// Between controllers. Clients and brokers are near to each of them.
+    pub(super) round_trip_ms: u64,
+    pub(super) sync_ms: u64,
+    /// Further lines of each node's configuration.
+    pub(super) properties: Vec<String>,
+}
+
+impl Setup {
+    /// A quorum on one site, with fast disks.
+    pub(super) fn voters(voter_count: usize) -> Self {
+        Self { voter_count, round_trip_ms: 2, sync_ms: 1, properties: Vec::new() }
+    }
+}
+
+pub(super) struct Cluster {
+    pub(super) setup: Setup,
+    pub(super) clients: Clients,
+    pub(super) faults: RefCell<ActiveFaults>,
+    pub(super) nodes: RefCell<BTreeMap<Host, Node>>,
+    observations: Arc<Mutex<Observations>>,
+    directory: PathBuf,
+}
+
+/// A controller, whether it runs or not.
+pub(super) struct Node {
+    /// The lines of its configuration. A later line replaces an earlier one.
+    pub(super) properties: Vec<String>,
+    pub(super) directory: PathBuf,
+    pub(super) process: Option<NodeProcess>,
+}
+
+pub(super) struct NodeProcess {
+    pub(super) process: Arc<Process>,
+    pub(super) started_at: Duration,
+    /// Sends SIGTERM.
+    stop_sender: Option<oneshot::Sender<()>>,
+}
+
+/// What can be seen of a node that has started.
+#[derive(Clone)]
+pub(super) struct NodeView {
+    pub(super) quorum: Quorum,
+    pub(super) state: watch::Receiver<Arc<PublishedState>>,
+}
+
+/// Runs a scenario with a cluster whose nodes have not started yet. The checks of `safety.rs` apply.
+pub(super) fn run<T: Send>(
+    seed: u64,
+    setup: Setup,
+    scenario: impl AsyncFnOnce(&Cluster) -> T + Send,
+) -> Outcome<T> {
+    // The stores are real. Their syncs cost nothing in memory.
+    let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+    let path = directory.path().to_owned();
+    world::run(seed, async move || scenario(&Cluster::new(setup, path)).await)
+}
+
+/// The same for a test, which fails with the timeline.
+#[track_caller]
+pub(super) fn simulate<T: Send>(
+    setup: Setup,
+    scenario: impl AsyncFnOnce(&Cluster) -> T + Send,
+) -> T {
+    let Outcome { result, timeline, .. } = run(1, setup, scenario);
+    result.unwrap_or_else(|violation| panic!("{timeline}\n{}: {}", violation.check, violation.text))
+}
+
+/// Waits until `condition` returns a value, and fails the scenario if that takes too long.
+pub(super) async fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
+    let started_at = world::elapsed();
+    loop {
+        if let Some(value) = condition() {
+            return value;
+        }
+        let waited = world::elapsed() - started_at;
+        if waited > WAIT_TIME_MAX {
+            world::fail(
+                "scenario",
+                format_args!("it has waited {WAIT_TIME_MAX:?} for this: {what}"),
+            );
+        }
+        sleep((waited / 20).clamp(Duration::from_millis(2), Duration::from_millis(250))).await;
+    }
+}
+
+impl Cluster {
+    fn new(setup: Setup, directory: PathBuf) -> Self {
+        let observations = Arc::default();
+        let cluster = Self {
+            clients: Clients::new(Arc::clone(&observations)),
+            faults: RefCell::default(),
+            nodes: RefCell::default(),
+            setup,
+            observations,
+            directory,
+        };
+        let voters = cluster.initial_voters().map(|it| format!("{}@{}:{PORT}", it.0, it.name()));
+        let voters = format!("controller.quorum.voters={}", voters.collect::<Vec<_>>().join(","));
+        cluster.initial_voters().for_each(|host| cluster.add_node(host, &voters));
+        cluster.update_conditions();
+        cluster
+    }
+
+    pub(super) fn initial_voters(&self) -> impl Iterator<Item = Host> + use<> {
+        (1..=self.setup.voter_count).map(Host)
+    }
+
+    /// Adds a node with an empty disk, which finds its quorum by this line of its configuration.
+    pub(super) fn add_node(&self, host: Host, quorum_property: &str) {
+        let mut properties = vec![
+            format!("node.id={}", host.id()),
+            "controller.listener.names=CONTROLLER".to_owned(),
+            format!("listeners=CONTROLLER://{}", host.address()),
+            format!("advertised.listeners=CONTROLLER://{}:{PORT}", host.name()),
+            "yakt.http.listeners=".to_owned(),
+            quorum_property.to_owned(),
+        ];
+        properties.extend(self.setup.properties.iter().cloned());
+        let node = Node { properties, directory: self.new_disk(), process: None };
+        self.nodes.borrow_mut().insert(host, node);
+    }
+
+    /// The line of the configuration with which a further node finds the initial voters.
+    pub(super) fn bootstrap_servers(&self) -> String {
+        let servers: Vec<_> =
+            self.initial_voters().map(|it| format!("{}:{PORT}", it.name())).collect();
+        format!("controller.quorum.bootstrap.servers={}", servers.join(","))
+    }
+
+    /// An empty metadata directory. Its parent is its own, because a node looks at the neighbours of its directory.
+    pub(super) fn new_disk(&self) -> PathBuf {
+        let parent = self.directory.join(self.directory.read_dir().unwrap().count().to_string());
+        std::fs::create_dir(&parent).unwrap();
+        parent.join("disk/metadata")
+    }
+
+    /// Starts all nodes and the brokers, and waits until the brokers are unfenced and the directories of all voters are known.
+    pub(super) async fn start_all(&self) {
+        self.hosts().into_iter().for_each(|host| self.start(host));
+        for host in Host::BROKERS {
+            brokers::start(host, self.setup.voter_count, Arc::clone(&self.observations));
+        }
+        wait_for("the cluster has formed", || {
+            let observed = self.observed();
+            let has_voters = self.initial_voters().all(|host| observed.is_known_voter(host));
+            (has_voters && observed.unfenced_brokers.len() == Host::BROKERS.len()).then_some(())
+        })
+        .await;
+    }
+
+    /// Starts a node unless it runs.
+    pub(super) fn start(&self, host: Host) {
+        if self.is_running(host) {
+            return;
+        }
+        let mut nodes = self.nodes.borrow_mut();
+        let node = nodes.get_mut(&host).expect("the host has a node");
+        let (process, (stop_sender, stop_receiver)) = (Process::new(host), oneshot::channel());
+        let (properties, directory) = (node.properties.clone(), node.directory.clone());
+        let observations = Arc::clone(&self.observations);
+        world::note(host, "starts");
+        process.spawn(async move {
+            let result = run_node(host, &properties, &directory, &observations, stop_receiver);
+            if let Err(error) = Box::pin(result).await {
+                lock(&observations).note_exit(host, format!("{error:#}"));
+            }
+            world::note(host, "has ended");
+            Process::current().expect("it runs").kill();
+        });
+        let (started_at, stop_sender) = (world::elapsed(), Some(stop_sender));
+        node.process = Some(NodeProcess { process, started_at, stop_sender });
+    }
+
+    /// `kill -9`.
+    pub(super) fn kill(&self, host: Host) {
+        if let Some(running) =
+            self.nodes.borrow_mut().get_mut(&host).and_then(|it| it.process.take())
+        {
+            running.process.kill();
+        }
+    }
+
+    /// Sends SIGTERM, and does not wait.
+    pub(super) fn terminate(&self, host: Host) {
+        if let Some(running) =
+            self.nodes.borrow_mut().get_mut(&host).and_then(|it| it.process.as_mut())
+            && let Some(sender) = running.stop_sender.take()
+        {
+            sender.send(()).ok();
+        }
+    }
+
+    pub(super) fn is_running(&self, host: Host) -> bool {
+        self.process_of(host, |running| !running.process.is_killed()).unwrap_or(false)
+    }
+
+    pub(super) fn is_stopping(&self, host: Host) -> bool {
+        self.process_of(host, |running| running.stop_sender.is_none()).unwrap_or(false)
+    }
+
+    pub(super) fn process_of<T>(
+        &self,
+        host: Host,
+        read: impl FnOnce(&NodeProcess) -> T,
+    ) -> Option<T> {
+        self.nodes.borrow().get(&host)?.process.as_ref().map(read)
+    }
+
+    pub(super) fn hosts(&self) -> Vec<Host> {
+        self.nodes.borrow().keys().copied().collect()
+    }
+
+    pub(super) fn observed(&self) -> MutexGuard<'_, Observations> {
+        lock(&self.observations)
+    }
+
+    /// What a node has published, if it has started.
+    pub(super) fn state(&self, host: Host) -> Option<Arc<PublishedState>> {
+        self.observed().views.get(&host).map(|view| view.state.borrow().clone())
+    }
+
+    /// The leader of the newest epoch that has had one. It may have failed since.
+    pub(super) fn last_leader(&self) -> Host {
+        self.observed().leaders.last_key_value().map_or(Host(1), |(_, leader)| leader.host)
+    }
+}
+
+/// Runs a node as its process does.
+async fn run_node(
+    host: Host,
+    properties: &[String],
+    directory: &Path,
+    observations: &Arc<Mutex<Observations>>,
+    stop_receiver: oneshot::Receiver<()>,
+) -> anyhow::Result<()> {
+    /// A view keeps the store open, so it ends with its process.
+    struct ViewGuard(Host, Arc<Mutex<Observations>>);
+    impl Drop for ViewGuard {
+        fn drop(&mut self) {
+            let _view = lock(&self.1).views.remove(&self.0);
+        }
+    }
+    let log_dirs = format!("log.dirs={}", directory.display());
+    let mut settings = load_settings_without_environment(&[properties, &[log_dirs]].concat())?;
+    let opened_directory = open_directory(&mut settings, Some(CLUSTER_ID), None)?;
+    lock(observations).directory_ids.insert(host, settings.directory_id);
+    let node = RunningNode::start(settings, opened_directory).await?;
+    let (quorum, mut state) = node.quorum_and_state();
+    lock(observations).views.insert(host, NodeView { quorum, state: state.clone() });
+    let _guard = ViewGuard(host, Arc::clone(observations));
+    let observe = async {
+        let mut end_offset = 0;
+        loop {
+            let newest_state = state.borrow_and_update().clone();
+            lock(observations).note_state(host, &newest_state, end_offset);
+            end_offset = newest_state.image.end_offset();
+            drop(newest_state);
+            if state.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    };
+    let serve = async {
+        let stop = async {
+            stop_receiver.await.ok();
+            node.wait_for_brokers().await;
+        };
+        tokio::select! {
+            message = node.fault() => anyhow::bail!("{message}"),
+            () = stop => {}
+        }
+        node.stop().await?;
+        let process = Process::current().expect("it runs");
+        while Arc::strong_count(&process.threads) > 1 {
+            sleep(Duration::from_millis(1)).await;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        biased;
+        result = observe => result,
+        result = serve => result,
+    }
+}

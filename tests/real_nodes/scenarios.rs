@@ -1,0 +1,1 @@
+//! Chosen cases, by subject.

@@ -1,0 +1,139 @@
+//! Runs random schedules. One that fails is reduced to the fewest faults that fail the same check.
+//!
+//! `scripts/suites/sim --real-nodes` passes its options in the variables `YAKT_SIM_*`.
+
+use std::time::Duration;
+
+use super::schedule::Schedule;
+use super::world::{Outcome, Violation};
+use crate::environment::system::monotonic_time;
+
+/// The seeds of `scripts/test`.
+const DEFAULT_SEEDS: (u64, u64) = (0, 4);
+
+fn variable<T: std::str::FromStr>(name: &str) -> Option<T> {
+    let text = std::env::var(name).ok().filter(|text| !text.is_empty())?;
+    Some(text.parse().unwrap_or_else(|_| panic!("{name}={text} is not valid")))
+}
+
+#[test]
+fn random_schedules_violate_no_check() {
+    let first_seed = variable("YAKT_SIM_SEED").unwrap_or(DEFAULT_SEEDS.0);
+    let time_limit = variable("YAKT_SIM_SECONDS").map(Duration::from_secs);
+    let seed_count = variable("YAKT_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS.1);
+    let kept_faults: Option<String> = variable("YAKT_SIM_FAULTS");
+    let voter_count: Option<usize> = variable("YAKT_SIM_VOTERS");
+    let keeps_going = variable::<String>("YAKT_SIM_KEEP_GOING").is_some();
+    let started_at = monotonic_time();
+    let (mut simulated_time, mut traffic_hash, mut failed_seeds) =
+        (Duration::ZERO, 0_u64, Vec::new());
+    let mut next_seed = first_seed;
+    while time_limit
+        .map_or(next_seed - first_seed < seed_count, |it| monotonic_time() - started_at < it)
+    {
+        let mut schedule = Schedule::random(next_seed);
+        next_seed += 1;
+        if voter_count.is_some_and(|count| count != schedule.setup.voter_count) {
+            continue;
+        }
+        if let Some(numbers) = &kept_faults {
+            schedule
+                .faults
+                .retain(|it| numbers.split(',').any(|number| number == it.number.to_string()));
+        }
+        let outcome = schedule.run();
+        simulated_time += outcome.simulated_time;
+        traffic_hash = traffic_hash.rotate_left(1) ^ outcome.traffic_hash;
+        match outcome.result.clone() {
+            Ok(()) if kept_faults.is_some() => println!("{}", outcome.timeline),
+            Ok(()) => {}
+            Err(violation) => {
+                failed_seeds.push(schedule.seed);
+                report(schedule, outcome, &violation, kept_faults.is_none(), !keeps_going);
+                if !keeps_going {
+                    break;
+                }
+            }
+        }
+    }
+    println!(
+        "seeds {first_seed} to {}: {} failed, {:.2} simulated hours, {:.1} s of CPU, traffic {traffic_hash:016x}",
+        next_seed - 1,
+        failed_seeds.len(),
+        simulated_time.as_secs_f64() / 3_600.0,
+        cpu_time().unwrap_or_else(|| monotonic_time() - started_at).as_secs_f64(),
+    );
+    assert_eq!(failed_seeds, [0; 0], "these seeds fail");
+}
+
+fn report(
+    mut schedule: Schedule,
+    mut outcome: Outcome<()>,
+    violation: &Violation,
+    should_reduce: bool,
+    has_timeline: bool,
+) {
+    if should_reduce {
+        (schedule, outcome) = reduce(schedule, outcome, violation.check);
+    }
+    let Violation { check, text, time } = outcome.result.expect_err("it fails");
+    if has_timeline {
+        println!("{}", outcome.timeline);
+    }
+    let numbers: Vec<_> = schedule.faults.iter().map(|fault| fault.number.to_string()).collect();
+    let numbers = if numbers.is_empty() { "none".to_owned() } else { numbers.join(",") };
+    println!(
+        "seed {}: the check `{check}` fails at {time:.1?}: {text}\n  {schedule}",
+        schedule.seed
+    );
+    println!("  scripts/suites/sim --real-nodes --seed {} --faults {numbers}", schedule.seed);
+}
+
+/// Leaves out faults for as long as this check still fails: first large groups of them, and at last each single one.
+fn reduce(
+    mut schedule: Schedule,
+    mut outcome: Outcome<()>,
+    check: &str,
+) -> (Schedule, Outcome<()>) {
+    let mut group_size = schedule.faults.len().div_ceil(2);
+    while group_size > 0 {
+        let (count_before, mut index) = (schedule.faults.len(), 0);
+        while index < schedule.faults.len() {
+            let mut smaller = schedule.clone();
+            smaller.faults.drain(index..(index + group_size).min(schedule.faults.len()));
+            let smaller_outcome = smaller.run();
+            if smaller_outcome.result.as_ref().is_err_and(|violation| violation.check == check) {
+                (schedule, outcome) = (smaller, smaller_outcome);
+            } else {
+                index += group_size;
+            }
+        }
+        if group_size > 1 || schedule.faults.len() == count_before {
+            group_size /= 2;
+        }
+    }
+    (schedule, outcome)
+}
+
+/// Of all threads of this process, on Linux.
+fn cpu_time() -> Option<Duration> {
+    let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
+    let ticks = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
+    Some(Duration::from_millis(10 * ticks.filter_map(|it| it.parse::<u64>().ok()).sum::<u64>()))
+}
+
+#[test]
+fn seed_gives_the_same_bytes_every_time() {
+    let run = |seed| {
+        let mut schedule = Schedule::random(seed);
+        // Faults of all kinds follow each other quickly.
+        for fault in &mut schedule.faults {
+            (fault.start_ms, fault.end_ms) = (fault.start_ms / 8, fault.end_ms / 8);
+        }
+        let outcome = schedule.run();
+        (outcome.traffic_hash, outcome.simulated_time)
+    };
+    let [first, other, second] = [5, 6, 5].map(run);
+    assert_eq!(first, second);
+    assert_ne!(first.0, other.0);
+}

@@ -1,0 +1,27 @@
+//! A deterministic simulation of real nodes: the quorum with openraft and fjall, the controller, the Kafka listener and the health,
+//! with the shipped timeouts. tests/README.md says what it covers.
+//!
+//! | part | files |
+//! |---|---|
+//! | what replaces the operating system | `world`, `hosts`, `process`, `network`, `tcp`, `environment` |
+//! | who runs on it | `cluster`, `clients`, `brokers` |
+//! | what goes wrong | `faults`, `schedule` |
+//! | what must hold | `safety`, `availability` |
+//! | tests | `search` (random schedules), `calibration`, `scenarios` (chosen cases) |
+
+mod availability;
+mod brokers;
+mod calibration;
+mod clients;
+mod cluster;
+pub(crate) mod environment;
+mod faults;
+mod hosts;
+mod network;
+mod process;
+mod safety;
+mod scenarios;
+mod schedule;
+mod search;
+mod tcp;
+mod world;
