@@ -48,8 +48,6 @@ mod openraft_types;
 mod damage_test;
 #[cfg(test)]
 mod openraft_suite_test;
-#[cfg(test)]
-mod testing;
 
 use std::path::Path;
 use std::sync::{Arc, Mutex};

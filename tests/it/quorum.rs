@@ -1,25 +1,14 @@
-//! Black-box tests of the quorum, with in-process nodes, real stores and real sockets.
+//! Black-box tests of a quorum of one, with an in-process node and a real store. Quorums of several nodes are tested in
+//! `tests/real_nodes/scenarios`.
 
-mod acknowledged;
-mod cluster;
-mod lost_majority_contact;
-mod crashed_leader;
-mod formats;
-mod migrated_to_kafka;
-mod handover;
-mod changed_directory_or_address;
 pub(crate) mod node;
-mod recovered;
-mod slow_links;
-mod snapshots;
-mod two_logs;
-mod voters;
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::runtime::Runtime;
+use tokio::time::{sleep, timeout};
 use yakt::controller::{ProposalOutcome, QuorumEvent, RaftClient};
 use yakt::ids::{BrokerId, Uuid};
 use yakt::quorum::Quorum;
@@ -28,7 +17,6 @@ use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
 use yakt::time_and_random::{Clock, SystemClock};
 
-use cluster::{Cluster, topic_names, with_long_election_timeout};
 use node::{Decider, Node};
 
 /// A quorum of one, with its metadata here.
@@ -197,29 +185,74 @@ async fn node_fails_when_directory_is_deleted() {
     assert!(message.contains("was deleted"), "{message}");
 }
 
-#[test]
-fn three_nodes_form_quorum_and_converge() {
-    assert_quorum_converges(3);
-}
-
-#[test]
-fn five_nodes_form_quorum_and_converge() {
-    assert_quorum_converges(5);
-}
-
-fn assert_quorum_converges(size: usize) {
-    let mut cluster = Cluster::with_settings(size, with_long_election_timeout).start_nodes();
-    let (leader, epoch, image) = cluster.wait_for_newer_leader(0);
-    let mut decider = Decider::new(epoch, image);
-    cluster.commit_topics(leader, &mut decider, &topic_names("a", 100));
-    cluster.assert_converged(100);
-    for index in 0..size {
-        let (_, node) = cluster.node(index);
-        let quorum = node.state_receiver.borrow().quorum.clone();
-        assert_eq!(quorum.leader, Some(BrokerId(leader as i32 + 1)));
-        assert_eq!(quorum.voters.len(), size);
-        assert_eq!(quorum.active, index == leader);
-        assert!(index == leader || !node.is_leader_with_quorum());
+/// Proposes topics all at once, and waits until they are applied.
+async fn commit_topics(node: &mut Node, decider: &mut Decider, prefix: &str, count: usize) {
+    for number in 0..count {
+        node.quorum.propose(decider.topic_proposal(&format!("{prefix}{number}")));
     }
-    cluster.wait_for_majority_contact(leader);
+    let outcomes = node.wait_for_outcomes(count).await;
+    assert!(outcomes.iter().all(|(_, outcome)| *outcome == ProposalOutcome::Applied));
+}
+
+#[test]
+fn node_restarts_from_snapshot_and_log() {
+    let directory = tempfile::tempdir().unwrap();
+    let settings = |directory: &Path| Settings {
+        metadata_log_max_record_bytes_between_snapshots: 4_096,
+        ..standalone_settings(directory)
+    };
+    let runtime = Runtime::new().unwrap();
+    let (node, epoch, state_before) = runtime.block_on(async {
+        let mut node = Node::start(settings(directory.path())).await;
+        let (epoch, image) = node.wait_for_leadership().await;
+        let mut decider = Decider::new(epoch, image);
+        for round in 0..4 {
+            commit_topics(&mut node, &mut decider, &format!("r{round}-"), 100).await;
+            let snapshot_id = node.quorum.take_snapshot().await.unwrap();
+            assert_eq!((snapshot_id.end_offset, snapshot_id.epoch), (100 * (round + 1), epoch));
+        }
+        commit_topics(&mut node, &mut decider, "above", 10).await;
+        let state_before = {
+            let published_state = node.state_receiver.borrow();
+            assert_eq!(published_state.snapshots.len(), 2, "two are kept");
+            assert_eq!(published_state.log_start(), 300);
+            published_state.image.clone()
+        };
+        (node, epoch, state_before)
+    });
+    // The node ends as by `kill -9`.
+    runtime.shutdown_timeout(node::TIMEOUT);
+    drop(node);
+
+    Runtime::new().unwrap().block_on(async {
+        let lock_path = directory.path().join("raft/lock");
+        while std::fs::File::open(&lock_path).unwrap().try_lock().is_err() {
+            sleep(Duration::from_millis(10)).await;
+        }
+        let mut node = Node::start(settings(directory.path())).await;
+        let (_, image) = node.wait_for_leadership().await;
+        assert!(image == state_before, "the image changed over a restart");
+        let published_state = node.state_receiver.borrow().clone();
+        assert_eq!(published_state.log_start(), 300);
+        assert_eq!(published_state.log.epochs().len(), 1, "a term without records has no start");
+        // What lies before the snapshot comes from disk: raft has given it up, history has not.
+        let old_batches = published_state.log.slice(5, 1).unwrap();
+        assert_eq!((old_batches[0].base_offset(), old_batches[0].epoch()), (5, epoch));
+        let record_count: i64 = published_state
+            .log
+            .slice(0, usize::MAX)
+            .unwrap()
+            .iter()
+            .map(|batch| i64::from(batch.record_count()))
+            .sum();
+        assert_eq!(record_count, 410);
+        // What was kept of the past, and what it was in the beginning.
+        let history = published_state.log.history().unwrap();
+        let ends =
+            [(-1, 399), (-1, 299), (300, 399), (-1, 400)].map(|(after_offset, last_offset)| {
+                history.state(after_offset, last_offset).unwrap().map(|image| image.end_offset())
+            });
+        assert_eq!((ends, history.oldest_state()), ([Some(300), Some(0), None, Some(400)], 0));
+        node.quorum.stop().await.unwrap();
+    });
 }

@@ -21,6 +21,7 @@ use crate::feed::PublishedState;
 use crate::locks::lock;
 use crate::node::{RunningNode, open_directory};
 use crate::quorum::Quorum;
+use crate::settings::Settings;
 
 pub(super) const CLUSTER_ID: &str = "Vk6P8j9jT_iZI0y0_b0KCA";
 /// A scenario waits no longer than this for something to happen.
@@ -57,6 +58,8 @@ pub(super) struct Cluster {
 pub(super) struct Node {
     /// The lines of its configuration. A later line replaces an earlier one.
     pub(super) properties: Vec<String>,
+    /// Changes what no line of the configuration can, after the directory is opened.
+    pub(super) adjust: fn(&mut Settings),
     pub(super) directory: PathBuf,
     pub(super) process: Option<NodeProcess>,
 }
@@ -148,7 +151,7 @@ impl Cluster {
             quorum_property.to_owned(),
         ];
         properties.extend(self.setup.properties.iter().cloned());
-        let node = Node { properties, directory: self.new_disk(), process: None };
+        let node = Node { properties, adjust: |_| {}, directory: self.new_disk(), process: None };
         self.nodes.borrow_mut().insert(host, node);
     }
 
@@ -189,10 +192,11 @@ impl Cluster {
         let node = nodes.get_mut(&host).expect("the host has a node");
         let (process, (stop_sender, stop_receiver)) = (Process::new(host), oneshot::channel());
         let (properties, directory) = (node.properties.clone(), node.directory.clone());
-        let observations = Arc::clone(&self.observations);
+        let (adjust, observations) = (node.adjust, Arc::clone(&self.observations));
         world::note(host, "starts");
         process.spawn(async move {
-            let result = run_node(host, &properties, &directory, &observations, stop_receiver);
+            let result =
+                run_node(host, &properties, adjust, &directory, &observations, stop_receiver);
             if let Err(error) = Box::pin(result).await {
                 lock(&observations).note_exit(host, format!("{error:#}"));
             }
@@ -261,6 +265,7 @@ impl Cluster {
 async fn run_node(
     host: Host,
     properties: &[String],
+    adjust: fn(&mut Settings),
     directory: &Path,
     observations: &Arc<Mutex<Observations>>,
     stop_receiver: oneshot::Receiver<()>,
@@ -275,6 +280,7 @@ async fn run_node(
     let log_dirs = format!("log.dirs={}", directory.display());
     let mut settings = load_settings_without_environment(&[properties, &[log_dirs]].concat())?;
     let opened_directory = open_directory(&mut settings, Some(CLUSTER_ID), None)?;
+    adjust(&mut settings);
     lock(observations).directory_ids.insert(host, settings.directory_id);
     let node = RunningNode::start(settings, opened_directory).await?;
     let (quorum, mut state) = node.quorum_and_state();

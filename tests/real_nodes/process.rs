@@ -78,7 +78,7 @@ impl Process {
         lock(&self.state).is_killed
     }
 
-    fn enter<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> T {
+    pub(super) fn enter<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> T {
         /// Leaves the process also after a panic.
         struct Entered(Option<Arc<Process>>);
         impl Drop for Entered {

@@ -1,1 +1,59 @@
-//! Chosen cases, by subject.
+//! Chosen cases, by subject. They run without brokers, and their time limits are in simulated time.
+
+// What the scenarios use.
+mod operator;
+mod proxy;
+pub(crate) mod quorum_access;
+mod waiting;
+
+mod acknowledged_writes;
+mod bootstrap;
+mod changed_directory_or_address;
+mod crashed_leader;
+mod formats;
+mod handover;
+mod lost_majority_contact;
+mod migrated_to_kafka;
+mod recovery;
+mod slow_links;
+mod snapshots;
+mod two_logs;
+mod voters;
+mod wrong_clock;
+
+use std::time::Duration;
+
+use kafka_protocol::error::ResponseError;
+
+use self::operator::{on_host, run_on_host};
+use self::waiting::{sleep_ms, within_ms};
+use super::clients::LARGE_PACKET_BYTES;
+use super::cluster::{Cluster, Setup, simulate, wait_for};
+use super::faults::FaultKind::*;
+use super::faults::{Direction, Fault, Role, Scope};
+use super::hosts::Host;
+use super::safety::check_final_states;
+use super::world;
+use crate::format::InitialControllers;
+use crate::ids::{BrokerId, Epoch, Uuid};
+
+/// A snapshot every few kilobytes, and little log behind it.
+const MANY_SNAPSHOTS: &str = "metadata.log.max.record.bytes.between.snapshots=4096";
+/// The log stands still while no client writes.
+const NO_IDLE_RECORDS: &str = "metadata.max.idle.interval.ms=0";
+const AUTO_JOIN: &str = "controller.quorum.auto.join.enable=true";
+
+impl Setup {
+    fn with(mut self, property: &str) -> Self {
+        self.properties.push(property.to_owned());
+        self
+    }
+}
+
+fn node(host: Host) -> Scope {
+    Scope::Node(Role::Node(host))
+}
+
+fn link(from: Host, to: Host) -> Scope {
+    Scope::Link(Role::Node(from), Role::Node(to))
+}

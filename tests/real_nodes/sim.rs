@@ -20,7 +20,7 @@ mod hosts;
 mod network;
 mod process;
 mod safety;
-mod scenarios;
+pub(crate) mod scenarios;
 mod schedule;
 mod search;
 mod tcp;

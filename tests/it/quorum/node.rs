@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::timeout;
-use yakt::controller::{Proposal, ProposalOutcome, QuorumEvent, RaftClient};
+use yakt::controller::{Proposal, ProposalOutcome, QuorumEvent};
 use yakt::feed::PublishedState;
 use yakt::ids::{Epoch, Uuid};
 use yakt::image::Image;
@@ -71,39 +71,8 @@ impl Node {
         outcomes
     }
 
-    /// Waits for a barrier to be passed.
-    pub(crate) async fn wait_for_barrier(&mut self, epoch: Epoch) -> Image {
-        let retry_barrier = async {
-            loop {
-                if let Some(image) = self.try_barrier(epoch).await {
-                    return image;
-                }
-            }
-        };
-        timeout(TIMEOUT, retry_barrier).await.expect("leadership is lost")
-    }
-
-    /// Asks for a barrier; `None` where leadership is lost or no quorum answers.
-    pub(crate) async fn try_barrier(&mut self, epoch: Epoch) -> Option<Image> {
-        self.quorum.barrier(epoch);
-        loop {
-            if let QuorumEvent::Barrier { image, .. } = self.next_event().await {
-                return image;
-            }
-        }
-    }
-
     pub(crate) fn end_offset(&self) -> i64 {
         self.state_receiver.borrow().image.end_offset()
-    }
-
-    /// Waits until something published is so.
-    pub(crate) async fn wait_until(
-        &mut self,
-        condition: impl FnMut(&Arc<PublishedState>) -> bool,
-    ) -> Arc<PublishedState> {
-        let result = timeout(TIMEOUT, self.state_receiver.wait_for(condition)).await;
-        Arc::clone(&result.expect("it never came").expect("it stopped"))
     }
 }
 

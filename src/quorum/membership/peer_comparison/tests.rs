@@ -1,22 +1,26 @@
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use super::*;
 use crate::controller::{Proposal, RaftClient};
 use crate::ids::{BrokerId, Uuid};
-use crate::quorum::OfflineLog;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages::{self, PeerStatus, TRANSFER_LEADER};
-use crate::quorum::testing::{TestNode, TestQuorum, wait_until};
+use crate::quorum::{OfflineLog, Quorum};
+use crate::real_nodes_sim::scenarios::quorum_access::{simulate_quorum, wait_until};
 use crate::records::batch::Batch;
-use crate::records::{FeatureLevelRecord, NoOpRecord, PartitionRecord, Record, TopicRecord};
+use crate::records::{NoOpRecord, PartitionRecord, Record, TopicRecord};
+use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::time_and_random::SystemClock;
 
 const YEAR_MS: i64 = 365 * 86_400_000;
 
-fn findings(node: &TestNode) -> Vec<String> {
-    let findings = node.identities().connection_security().findings().all().into_iter();
+fn identities(node: &Quorum) -> PeerIdentities {
+    node.0.quorum_check.latencies.identities.clone()
+}
+
+fn findings(node: &Quorum) -> Vec<String> {
+    let findings = identities(node).connection_security().findings().all().into_iter();
     let kinds =
         [FindingKind::DifferentState, FindingKind::WrongClock].map(FindingKind::problem_name);
     let findings = findings.filter(|finding| kinds.contains(&finding.problem.as_str()));
@@ -30,175 +34,143 @@ fn large_topic(name: &str) -> Vec<Record> {
         let (replicas, isr) = (replicas.clone(), replicas.clone());
         PartitionRecord { partition_id, topic_id, replicas, isr, ..Default::default() }.into()
     });
-    let version = FeatureLevelRecord { name: "metadata.version".to_owned(), feature_level: 20 };
     let topic = TopicRecord { name: name.to_owned(), topic_id };
-    [version.into(), topic.into()].into_iter().chain(partitions).collect()
+    [topic.into()].into_iter().chain(partitions).collect()
 }
 
-/// Commits `records` with this time. The leader's own image gets `leader_records` instead.
-async fn commit(leader: &TestNode, time: i64, records: &[Record], leader_records: &[Record]) {
-    let state = leader.quorum().0.publisher.current_state();
-    let (offset, epoch) = (state.image.end_offset(), state.quorum.epoch);
-    let batch = |records| Batch::build(offset, epoch, time, 20, records).unwrap();
-    let mut after = state.image.clone();
-    after.apply_batch(&batch(leader_records), &[]).unwrap();
-    let (batch, sessionless, origins) = (batch(records), Vec::new(), Vec::new());
-    leader.quorum().propose(Proposal {
-        ticket: 1,
-        epoch,
-        run: 1,
-        batch,
-        sessionless,
-        origins,
-        after,
-    });
-    wait_until("the batch is applied", || end_offset(leader) > offset).await;
+/// The batch that follows the leader's log.
+fn next_batch(leader: &Quorum, time: i64, records: &[Record]) -> Batch {
+    let epoch = leader.0.publisher.current_state().quorum.epoch;
+    Batch::build(end_offset(leader), epoch, time, 20, records).unwrap()
 }
 
-fn end_offset(node: &TestNode) -> i64 {
-    node.quorum().0.publisher.current_state().image.end_offset()
+fn end_offset(node: &Quorum) -> i64 {
+    node.0.publisher.current_state().image.end_offset()
 }
 
-fn newest_hash(node: &TestNode) -> Option<StateHash> {
-    node.identities().state_hashes().report().hashes.first().copied()
+fn newest_hash(node: &Quorum) -> Option<StateHash> {
+    identities(node).state_hashes().report().hashes.first().copied()
 }
 
-async fn offer_leadership(from: &TestNode, to: &TestNode) -> PeerStatus {
-    let vote = from.raft().with_raft_state(|state| *state.vote_ref()).await.unwrap();
-    let header = from.identities().request_header(to.id(), to.settings.directory_id);
+async fn offer_leadership(from: &Quorum, to: &Quorum) -> PeerStatus {
+    let vote = from.0.raft.with_raft_state(|state| *state.vote_ref()).await.unwrap();
+    let key = identities(to).local_key();
+    let header = identities(from).request_header(key.node_id, key.directory_id);
     let mut body = Vec::new();
     peer_messages::write_request_header(&mut body, &header);
-    let request = openraft::raft::TransferLeaderRequest::new(vote, to.id(), None);
+    let request = openraft::raft::TransferLeaderRequest::new(vote, key.node_id, None);
     peer_messages::write_transfer_request(&mut body, &request);
-    let response = to.quorum().answer_peer(TRANSFER_LEADER, 0, body.into()).await.unwrap();
+    let response = to.answer_peer(TRANSFER_LEADER, 0, body.into()).await.unwrap();
     peer_messages::read_response_header(&mut ByteReader(response)).unwrap().0
 }
 
-#[tokio::test]
-async fn leader_with_a_wrong_state_resigns_and_is_repaired_by_an_empty_directory() {
-    let mut quorum = TestQuorum::new(3);
-    for node in &mut quorum.nodes {
-        node.start().await;
-    }
-    let wrong = quorum.wait_for_leader().await;
-    let others = [(wrong + 1) % 3, (wrong + 2) % 3];
-    let wrong_node = &quorum.nodes[wrong];
-    commit(wrong_node, 1_000, &large_topic("orders"), &large_topic("orderr")).await;
-    // Otherwise the next comparison may be a minute away.
-    for node in &quorum.nodes {
-        node.identities().state_hashes().image_capture.request(1_003);
-    }
-    wait_until("it resigns", || others.iter().any(|index| quorum.nodes[*index].is_leader())).await;
-    let [finding] = &findings(wrong_node)[..] else { panic!("{:?}", findings(wrong_node)) };
-    assert!(
-        finding.starts_with("different_state: the metadata at offset 1003 differs"),
-        "{finding}"
-    );
-    assert!(!wrong_node.identities().can_become_candidate());
-    let leader = &quorum.nodes[quorum.wait_for_leader_among(&others).await];
-    let wrong_id = wrong_node.id();
-    wait_until("the leader knows", || !leader.identities().may_lead(wrong_id)).await;
-    assert!(others.iter().all(|index| leader.identities().may_lead(quorum.nodes[*index].id())));
-    assert_eq!(offer_leadership(leader, wrong_node).await, PeerStatus::Refused);
+#[test]
+fn leader_with_a_wrong_state_resigns_and_is_repaired_by_an_empty_directory() {
+    simulate_quorum(3, async |nodes, wrong| {
+        let node = |id| nodes.quorum(id);
+        let others = [0, 1].map(|step| (wrong + step) % 3 + 1);
+        let batch = |name| next_batch(&node(wrong), SystemClock::new().now(), &large_topic(name));
+        let (batch, wrong_batch) = (batch("orders"), batch("orderr"));
+        let offset = batch.next_offset();
+        nodes.propose(wrong, batch, &wrong_batch);
+        // Otherwise the next comparison may be a minute away.
+        (1..=3).for_each(|id| identities(&node(id)).state_hashes().image_capture.request(offset));
+        let leads = |id: &u64| node(*id).0.publisher.current_state().quorum.active;
+        wait_until("it resigns", || others.iter().any(leads)).await;
+        let [finding] = &findings(&node(wrong))[..] else { panic!("{:?}", findings(&node(wrong))) };
+        let expected = format!("different_state: the metadata at offset {offset} differs");
+        assert!(finding.starts_with(&expected), "{finding}");
+        assert!(!identities(&node(wrong)).can_become_candidate());
+        let leader = node(others.into_iter().find(leads).unwrap());
+        wait_until("the leader knows", || !identities(&leader).may_lead(wrong)).await;
+        assert!(others.iter().all(|id| identities(&leader).may_lead(*id)));
+        assert_eq!(offer_leadership(&leader, &node(wrong)).await, PeerStatus::Refused);
 
-    quorum.nodes[wrong].stop().await;
-    quorum.nodes[wrong].replace_directory();
-    quorum.nodes[wrong].start().await;
-    let repaired_node = &quorum.nodes[wrong];
-    wait_until("all voters have one hash", || {
-        let hash = newest_hash(repaired_node).filter(|hash| hash.end_offset == 1_003);
-        repaired_node.identities().is_voter()
-            && hash.is_some()
-            && others.iter().all(|index| newest_hash(&quorum.nodes[*index]) == hash)
-    })
-    .await;
-    wait_until("nothing is reported", || {
-        quorum
-            .nodes
-            .iter()
-            .all(|node| findings(node).is_empty() && node.identities().may_lead(wrong_id))
-    })
-    .await;
-    quorum.stop_all().await;
+        nodes.stop(wrong).await;
+        nodes.wipe_disk(wrong);
+        nodes.start(wrong).await;
+        wait_until("all voters have one hash", || {
+            let hash = newest_hash(&node(wrong)).filter(|hash| hash.end_offset >= offset);
+            identities(&node(wrong)).is_voter()
+                && hash.is_some()
+                && others.iter().all(|id| newest_hash(&node(*id)) == hash)
+        })
+        .await;
+        let is_well =
+            |node: Quorum| findings(&node).is_empty() && identities(&node).may_lead(wrong);
+        wait_until("nothing is reported", || (1..=3).map(node).all(is_well)).await;
+    });
 }
 
-#[tokio::test]
-async fn nodes_hash_the_same_offset_while_the_log_grows() {
-    let mut quorum = TestQuorum::new(3);
-    let leader = quorum.start_all().await;
-    let leader = &quorum.nodes[leader];
-    let records = large_topic("orders");
-    commit(leader, 1_000, &records, &records).await;
-    let offset = end_offset(leader) + 2;
-    for node in &quorum.nodes {
-        node.identities().state_hashes().image_capture.request(offset);
-    }
-    let records = [NoOpRecord {}.into()];
-    let has_common_hash = || {
-        let reports = quorum.nodes.iter().map(|node| node.identities().state_hashes().report());
-        let reports: Vec<_> = reports.collect();
-        let mut hashes = reports[0].hashes.iter().filter(|hash| hash.end_offset >= offset);
-        hashes.any(|hash| reports.iter().all(|report| report.hashes.contains(hash)))
-    };
-    let write = async {
-        loop {
-            commit(leader, 1_000, &records, &records).await;
+#[test]
+fn nodes_hash_the_same_offset_while_the_log_grows() {
+    simulate_quorum(3, async |nodes, leader| {
+        let all_nodes = [1, 2, 3].map(|id| nodes.quorum(id));
+        let has_hash = |node| newest_hash(node).is_some();
+        wait_until("the first comparison is over", || all_nodes.iter().all(has_hash)).await;
+        let offset = end_offset(&nodes.quorum(leader)) + 2;
+        for node in &all_nodes {
+            identities(node).state_hashes().image_capture.request(offset);
         }
-    };
-    tokio::select! {
-        () = wait_until("all have one hash", has_common_hash) => {}
-        () = write => {}
-    }
-    assert!(quorum.nodes.iter().all(|node| findings(node).is_empty()));
-    quorum.stop_all().await;
+        let has_common_hash = || {
+            let reports = all_nodes.each_ref().map(|node| identities(node).state_hashes().report());
+            let mut hashes = reports[0].hashes.iter().filter(|hash| hash.end_offset >= offset);
+            hashes.any(|hash| reports.iter().all(|report| report.hashes.contains(hash)))
+        };
+        let write = async {
+            loop {
+                nodes.write(leader).await;
+                sleep(Duration::from_millis(20)).await;
+            }
+        };
+        tokio::select! {
+            () = wait_until("all have one hash", has_common_hash) => {}
+            () = write => {}
+        }
+        assert!(all_nodes.iter().all(|node| findings(node).is_empty()));
+    });
 }
 
-#[tokio::test]
-async fn wrong_clock_is_reported_and_corrected_by_the_other_voters() {
-    let mut quorum = TestQuorum::new(3);
-    quorum.start_all().await;
-    let error_ms = |node: &TestNode| (node.quorum().clock().now() - SystemClock::new().now()).abs();
-    let is_reported = |node: &TestNode| {
-        let is_expected = |finding: &String| {
-            finding.starts_with("wrong_clocks: the clock is 3153")
-                && finding.ends_with(" s ahead of those of a majority of the voters")
-        };
-        findings(node).iter().any(is_expected)
+/// Starts a quorum of one, and waits until it leads.
+async fn start_alone(directory: &std::path::Path) -> Quorum {
+    let settings = Settings {
+        node_id: BrokerId(1),
+        directory_id: Uuid::from_u128(0x1001),
+        metadata_log_dir: directory.to_owned(),
+        controller_quorum_voters: vec![(BrokerId(1), "127.0.0.1".to_owned(), 9093)],
+        ..Settings::default()
     };
-    quorum.nodes[0].stop().await;
-    quorum.nodes[0].clock.shift_ms.store(YEAR_MS, Ordering::Relaxed);
-    quorum.nodes[0].start().await;
-    let node = &quorum.nodes[0];
-    wait_until("it may be elected", || node.identities().can_become_candidate()).await;
-    assert!(error_ms(node) < 60_000);
-    wait_until("the clock is reported", || is_reported(node)).await;
+    let (security, clock) = (ConnectionSecurity::none(), Arc::new(SystemClock::new()));
+    let (node, _, mut state) =
+        Quorum::start(Arc::new(settings), security, clock, Vec::new()).await.unwrap();
+    state.wait_for(|state| state.quorum.active).await.unwrap();
+    node
+}
 
-    node.clock.shift_ms.store(0, Ordering::Relaxed);
-    let is_all_well = || quorum.nodes.iter().all(|node| findings(node).is_empty());
-    wait_until("the finding ends", is_all_well).await;
-    node.clock.shift_ms.store(YEAR_MS, Ordering::Relaxed);
-    assert!(quorum.nodes.iter().all(|node| error_ms(node) < 60_000));
-    wait_until("the jump is reported", || is_reported(node)).await;
-    quorum.stop_all().await;
+async fn commit_at_time(leader: &Quorum, time: i64) {
+    let batch = next_batch(leader, time, &[NoOpRecord {}.into()]);
+    let (epoch, end, mut after) =
+        (batch.epoch(), batch.next_offset(), leader.0.publisher.committed_image());
+    after.apply_batch(&batch, &[]).unwrap();
+    let (sessionless, origins) = (Vec::new(), Vec::new());
+    leader.propose(Proposal { ticket: 1, epoch, run: 1, batch, sessionless, origins, after });
+    leader.0.publisher.subscribe().wait_for(|state| state.image.end_offset() == end).await.unwrap();
 }
 
 #[tokio::test]
 async fn records_are_found_by_time_after_the_log_has_returned_from_the_future() {
     const NOW: i64 = 1_800_000_000_000;
-    let mut quorum = TestQuorum::new(1);
-    quorum.start_all().await;
-    let records = [NoOpRecord {}.into()];
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = start_alone(directory.path()).await;
     let times = [NOW, NOW + YEAR_MS, NOW + YEAR_MS, NOW + 10_000, NOW + 20_000, NOW + 30_000];
     for (index, time) in times.into_iter().enumerate() {
-        commit(&quorum.nodes[0], time, &records, &records).await;
+        commit_at_time(&node, time).await;
         if index == 1 {
-            quorum.nodes[0].quorum().take_snapshot().await.unwrap();
+            node.take_snapshot().await.unwrap();
         }
     }
     for takes_snapshot in [false, true, false] {
-        let node = &mut quorum.nodes[0];
-        wait_until("the log is applied", || end_offset(node) == 6).await;
-        let state = node.quorum().0.publisher.current_state();
+        let state = node.0.publisher.current_state();
         let offset_at = |seconds: i64| {
             state.log.history().unwrap().offset_for_time(NOW + seconds * 1_000).unwrap()
         };
@@ -209,12 +181,17 @@ async fn records_are_found_by_time_after_the_log_has_returned_from_the_future() 
         assert_eq!([5_000, 25_000].map(|ms| state.image.offset_before(NOW + ms)), [0, 4]);
         drop(state);
         if takes_snapshot {
-            node.quorum().take_snapshot().await.unwrap();
+            node.take_snapshot().await.unwrap();
         }
-        node.stop().await;
-        node.start().await;
+        node.stop().await.unwrap();
+        drop(node);
+        let lock_path = directory.path().join("raft/lock");
+        while std::fs::File::open(&lock_path).unwrap().try_lock().is_err() {
+            sleep(Duration::from_millis(10)).await;
+        }
+        node = start_alone(directory.path()).await;
     }
-    quorum.stop_all().await;
+    node.stop().await.unwrap();
 }
 
 #[tokio::test]

@@ -1,0 +1,108 @@
+//! A majority of the controllers has lost its directories, and the one with the real log is down or returns. A second log is never
+//! created by accident. If an administrator has created one, the two are never mixed.
+
+use super::*;
+
+const WIPED: [Host; 2] = [Host(1), Host(2)];
+const KEPT: Host = Host(3);
+/// The writes of `form_quorum`.
+const OLD_WRITE_COUNT: usize = 3;
+
+/// Forms a quorum, kills it, and gives two of its voters empty disks. Returns their old directory ids.
+async fn lose_two_disks(cluster: &Cluster) -> [Uuid; 2] {
+    cluster.form_quorum().await;
+    // A node stores what is committed with its next entry.
+    sleep_ms(600).await;
+    cluster.kill_nodes(&cluster.hosts()).await;
+    // Logs differ by their epochs, and a new one begins with the epoch of the clock. Elections can take an epoch past the clock.
+    sleep_ms(10_000).await;
+    let old_ids = WIPED.map(|host| cluster.directory_id(host));
+    WIPED.into_iter().for_each(|host| cluster.wipe_disk(host));
+    old_ids
+}
+
+async fn assert_no_bootstrap(cluster: &Cluster) {
+    let leader_count = cluster.observed().leaders.len();
+    // Voters that may begin a log do so well within this time.
+    sleep_ms(3_000).await;
+    assert_eq!(cluster.observed().leaders.len(), leader_count, "a second log begins");
+    for host in WIPED {
+        assert_eq!(cluster.read(host, |it| (it.quorum.leader, it.image.end_offset())), (None, 0));
+    }
+}
+
+#[test]
+fn auto_formatted_voters_wait_for_missing_voter() {
+    simulate(Setup::voters(3), async |cluster| {
+        lose_two_disks(cluster).await;
+        cluster.start_nodes(&WIPED).await;
+        assert_no_bootstrap(cluster).await;
+        cluster.start_nodes(&[KEPT]).await;
+        assert_no_bootstrap(cluster).await;
+        assert_eq!(cluster.write_count(KEPT), OLD_WRITE_COUNT);
+    });
+}
+
+#[test]
+fn existing_log_prevents_bootstrap() {
+    for order in [[WIPED[0], KEPT, WIPED[1]], [WIPED[1], KEPT, WIPED[0]]] {
+        simulate(Setup::voters(3), async |cluster| {
+            lose_two_disks(cluster).await;
+            WIPED.into_iter().for_each(|it| cluster.format(it, InitialControllers::Configured));
+            for host in order {
+                cluster.start_nodes(&[host]).await;
+            }
+            assert_no_bootstrap(cluster).await;
+            assert_eq!(cluster.write_count(KEPT), OLD_WRITE_COUNT);
+        });
+    }
+}
+
+#[test]
+fn old_and_new_log_are_not_mixed() {
+    assert_logs_are_not_mixed(false);
+}
+
+/// A script may give the new directories the ids of the old ones.
+#[test]
+fn logs_with_same_directory_ids_are_not_mixed() {
+    assert_logs_are_not_mixed(true);
+}
+
+fn assert_logs_are_not_mixed(keeps_ids: bool) {
+    simulate(Setup::voters(3), async |cluster| {
+        for (host, old_id) in WIPED.into_iter().zip(lose_two_disks(cluster).await) {
+            cluster.format(host, InitialControllers::Configured);
+            if keeps_ids {
+                cluster.edit_meta_properties(host, |meta| meta.directory_id = old_id);
+            }
+        }
+        cluster.observed().acknowledged_writes.clear();
+        cluster.start_nodes(&WIPED).await;
+        let (leader, epoch) = cluster.wait_for_leader().await;
+        cluster.write(leader, 1).await;
+        cluster.start_nodes(&[KEPT]).await;
+        let old_image = cluster.read(KEPT, |state| state.image.clone());
+        for (host, other) in [(WIPED[0], KEPT), (WIPED[1], KEPT), (KEPT, WIPED[0])] {
+            let divergence = wait_for("a divergence", || cluster.state(host)?.divergence.clone());
+            let message = within_ms(100, divergence).await;
+            assert!(message.contains(&format!("controller {}", other.id())), "{message}");
+            assert!(message.contains("yakt recover"), "{message}");
+        }
+        // The new log becomes the longer one.
+        cluster.write(leader, 20).await;
+        sleep_ms(500).await;
+        assert_eq!([leader, KEPT].map(|host| cluster.write_count(host)), [21, OLD_WRITE_COUNT]);
+        assert!(cluster.read(KEPT, |state| state.image == old_image));
+
+        cluster.kill_nodes(&[KEPT]).await;
+        let end = cluster.wait_until(leader, "no divergence", |state| state.divergence.is_none());
+        within_ms(15_000, end).await;
+        // On an empty directory it is one of them.
+        cluster.wipe_disk(KEPT);
+        cluster.start_nodes(&[KEPT]).await;
+        within_ms(2_000, cluster.wait_for_voters(&cluster.hosts())).await;
+        check_final_states(cluster).await;
+        cluster.assert_leads(leader, epoch);
+    });
+}

@@ -1,0 +1,196 @@
+//! Voters are added and removed, also if one of them stops responding.
+
+use std::sync::Arc;
+
+use super::proxy::{APPEND, Proxy};
+use super::*;
+use crate::controller::RaftClient;
+
+fn timed_out() -> i16 {
+    ResponseError::RequestTimedOut.code()
+}
+
+#[test]
+fn voters_are_added_and_removed_one_by_one() {
+    simulate(Setup::voters(1), async |cluster| {
+        let (leader, epoch) = cluster.form_quorum().await;
+        for host in [Host(2), Host(3)] {
+            cluster.add_spare_node(host);
+            cluster.start_nodes(&[host]).await;
+            within_ms(100, cluster.add_voter(leader, host)).await.unwrap();
+            within_ms(20, cluster.wait_for_voters(&cluster.hosts())).await;
+            let (code, _) = cluster.add_voter(leader, host).await.unwrap_err();
+            assert_eq!(code, ResponseError::DuplicateVoter.code());
+        }
+        cluster.write(leader, 3).await;
+        check_final_states(cluster).await;
+
+        let other_directory = cluster.clients.remove_voter(leader, Host(3), Uuid::from_u128(5));
+        assert_eq!(other_directory.await.unwrap(), Some(ResponseError::VoterNotFound.code()));
+        assert_eq!(within_ms(50, cluster.remove_voter(leader, Host(3))).await, 0);
+        within_ms(20, cluster.wait_for_voters(&[Host(1), Host(2)])).await;
+        cluster.write(leader, 3).await;
+        cluster.assert_leads(leader, epoch);
+    });
+}
+
+/// The follower never receives the entry that removes it.
+#[test]
+fn removed_follower_stops_following_and_auto_joins() {
+    simulate(Setup::voters(3), async |cluster| {
+        let (leader, epoch) = cluster.form_quorum().await;
+        let removed = cluster.others(leader)[0];
+        assert_eq!(cluster.remove_voter(leader, removed).await, 0);
+        let knows = cluster.wait_until(removed, "it knows that it is removed", |state| {
+            state.quorum.leader.is_none() && !state.quorum.votes()
+        });
+        within_ms(3_500, knows).await;
+
+        cluster.kill_nodes(&[removed]).await;
+        cluster.configure(removed, AUTO_JOIN);
+        cluster.start_nodes(&[removed]).await;
+        within_ms(4_500, cluster.wait_for_voters(&cluster.hosts())).await;
+        cluster.write(leader, 3).await;
+        check_final_states(cluster).await;
+        cluster.assert_leads(leader, epoch);
+    });
+}
+
+#[test]
+fn removed_leader_cannot_change_voters() {
+    simulate(Setup::voters(3), async |cluster| {
+        let (leader, epoch) = cluster.form_quorum().await;
+        let voter = cluster.read(leader, |state| state.quorum.leader_voter().unwrap().clone());
+        // It leads on for a moment after its removal, which a request over the network would miss.
+        let refusal = run_on_host(leader, async || {
+            let quorum = cluster.quorum(leader);
+            quorum.remove_voter(voter.id, voter.directory_id).await.unwrap();
+            quorum.add_voter(voter).await.unwrap_err()
+        });
+        assert_eq!(refusal.await.code(), ResponseError::NotLeaderOrFollower.code());
+        let (next_leader, epoch) = within_ms(300, cluster.wait_for_leader_after(epoch)).await;
+        assert_ne!(next_leader, leader);
+        // No node informs it of the next epoch.
+        within_ms(200, cluster.wait_until(leader, "it follows", |it| !it.quorum.leads())).await;
+        // It does not join again, although it was removed before its first check of the membership.
+        sleep_ms(3_000).await;
+        within_ms(0, cluster.wait_for_voters(&cluster.others(leader))).await;
+        cluster.assert_leads(next_leader, epoch);
+    });
+}
+
+/// This happens when a node is started with another node's id, and keeps asking to join.
+#[test]
+fn running_voter_cannot_be_replaced() {
+    simulate(Setup::voters(3), async |cluster| {
+        let (leader, _) = cluster.form_quorum().await;
+        // A silent voter is replaced after requests for ten seconds.
+        for _ in 0..12 {
+            for voter in [leader, cluster.others(leader)[0]] {
+                let code = cluster.clients.add_voter(leader, voter, Uuid::from_u128(9)).await;
+                assert_eq!(code.unwrap(), Some(ResponseError::DuplicateVoter.code()));
+            }
+            sleep_ms(1_000).await;
+        }
+    });
+}
+
+#[test]
+fn controller_joins_with_auto_join() {
+    simulate(Setup::voters(1), async |cluster| {
+        cluster.add_node(Host(2), &cluster.bootstrap_servers());
+        cluster.configure(Host(2), AUTO_JOIN);
+        within_ms(2_500, cluster.form_quorum()).await;
+    });
+}
+
+/// Starts a node that passes the leader's check of a new voter, and gets no entry.
+async fn start_unresponsive_node(cluster: &Cluster, host: Host) -> Arc<Proxy> {
+    cluster.add_spare_node(host);
+    let proxy = cluster.add_proxy(host);
+    proxy.close_at(|_, key| key == APPEND);
+    cluster.start_nodes(&[host]).await;
+    proxy
+}
+
+/// Node 1 leads alone. Node 2 is its learner, and has ended before it has caught up.
+async fn leave_unresponsive_learner(cluster: &Cluster) -> (Host, Host) {
+    let ((leader, _), learner) = (cluster.form_quorum().await, Host(2));
+    let proxy = start_unresponsive_node(cluster, learner).await;
+    let (code, message) = within_ms(2_200, cluster.add_voter(leader, learner)).await.unwrap_err();
+    assert_eq!(code, timed_out());
+    assert!(message.contains("still in progress"), "{message}");
+    cluster.kill_nodes(&[learner]).await;
+    proxy.pass_all();
+    (leader, learner)
+}
+
+/// Repeats a request while the leader waits for the learner, which it does for five seconds from its addition.
+async fn repeat_while_busy(request: impl AsyncFn() -> i16) -> i16 {
+    for _ in 0..12 {
+        match request().await {
+            code if code == timed_out() => sleep_ms(200).await,
+            code => return code,
+        }
+    }
+    panic!("the leader stays busy");
+}
+
+async fn add_voter_when_idle(cluster: &Cluster, leader: Host, voter: Host) {
+    let add = async || cluster.add_voter(leader, voter).await.err().map_or(0, |(code, _)| code);
+    assert_eq!(repeat_while_busy(add).await, 0);
+}
+
+#[test]
+fn leader_change_makes_voter_change_outcome_unknown() {
+    simulate(Setup::voters(3), async |cluster| {
+        let (leader, epoch) = cluster.form_quorum().await;
+        let proxy = start_unresponsive_node(cluster, Host(4)).await;
+        let resign = async {
+            sleep_ms(500).await;
+            on_host(leader, || cluster.quorum(leader).resign(epoch));
+        };
+        let (result, ()) = tokio::join!(cluster.add_voter(leader, Host(4)), resign);
+        let (code, message) = result.unwrap_err();
+        assert_eq!(code, timed_out());
+        assert!(message.contains("It is not known"), "{message}");
+        // The next leader makes it a voter as soon as it answers.
+        proxy.pass_all();
+        within_ms(1_500, cluster.wait_for_voters(&cluster.hosts())).await;
+    });
+}
+
+#[test]
+fn unresponsive_learner_can_be_removed() {
+    simulate(Setup::voters(1), async |cluster| {
+        let (leader, learner) = leave_unresponsive_learner(cluster).await;
+        let remove = async || cluster.remove_voter(leader, learner).await;
+        assert_eq!(repeat_while_busy(&remove).await, 0);
+        assert_eq!(remove().await, ResponseError::VoterNotFound.code());
+    });
+}
+
+#[test]
+fn unresponsive_learner_does_not_block_voter_changes() {
+    simulate(Setup::voters(1), async |cluster| {
+        let (leader, learner) = leave_unresponsive_learner(cluster).await;
+        cluster.add_spare_node(Host(3));
+        cluster.start_nodes(&[Host(3)]).await;
+        add_voter_when_idle(cluster, leader, Host(3)).await;
+        cluster.wait_for_voters(&[leader, Host(3)]).await;
+        cluster.start_nodes(&[learner]).await;
+        within_ms(1_500, cluster.wait_for_voters(&cluster.hosts())).await;
+    });
+}
+
+/// The node does not even know that it is a learner, so it cannot report its new address.
+#[test]
+fn learner_is_added_again_at_new_address() {
+    simulate(Setup::voters(1), async |cluster| {
+        let (leader, learner) = leave_unresponsive_learner(cluster).await;
+        cluster.move_node(learner, Host(3));
+        cluster.start_nodes(&[Host(3)]).await;
+        add_voter_when_idle(cluster, leader, Host(3)).await;
+        within_ms(20, cluster.wait_for_voters(&[leader, Host(3)])).await;
+    });
+}
