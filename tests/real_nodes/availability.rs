@@ -37,6 +37,8 @@ const RESUME_TIME: (Duration, u32) = (Duration::from_secs(15), 20);
 const SESSION_TIME: Duration = Duration::from_secs(11);
 /// While nothing changes there may be so many elections, and one more in each such time.
 const ELECTIONS_MAX: (usize, Duration) = (5, Duration::from_secs(30));
+/// The same time if links drop large packets. A leader cannot know whether another node would do better, so they try in turn.
+const ELECTION_TIME_WITHOUT_LARGE_PACKETS: Duration = Duration::from_secs(5);
 const FALSE_HEALTH_TIME: Duration = Duration::from_secs(10);
 const FALSE_ALARM_TIME: Duration = Duration::from_secs(90);
 /// These problems count what has happened in the last minutes.
@@ -100,10 +102,15 @@ async fn check_false_health(cluster: &Cluster) {
         requests.push(async move {
             let asked_at = world::elapsed();
             let health = cluster.clients.status(node).await.unwrap().flatten();
-            let gap = asked_at.saturating_sub(cluster.observed().last_write.1.max(began_at));
+            let last_write_at = cluster.observed().last_write.1;
+            let gap = asked_at.saturating_sub(last_write_at.max(began_at));
             if health.is_some_and(|health| health.problems.is_empty()) && gap > FALSE_HEALTH_TIME {
-                let text = format!("{node} says healthy after {gap:.1?} without a write");
-                world::fail("false health", text);
+                // The status can notice the end of an outage before the next write does.
+                sleep(STATUS_INTERVAL * 2).await;
+                if cluster.observed().last_write.1 == last_write_at {
+                    let text = format!("{node} says healthy after {gap:.1?} without a write");
+                    world::fail("false health", text);
+                }
             }
         });
         loop {
@@ -251,7 +258,12 @@ impl Checks<'_> {
         let since = changes.copied().fold(self.began_at, Duration::max);
         let count = self.cluster.observed().epochs.values().filter(|time| **time > since).count();
         let time = world::elapsed() - since;
-        if count > ELECTIONS_MAX.0 + time.div_duration_f64(ELECTIONS_MAX.1) as usize {
+        let are_packets_dropped = world::with(|it| {
+            it.network.links.as_flattened().iter().any(|it| it.drops_large_packets)
+        });
+        let period =
+            if are_packets_dropped { ELECTION_TIME_WITHOUT_LARGE_PACKETS } else { ELECTIONS_MAX.1 };
+        if count > ELECTIONS_MAX.0 + time.div_duration_f64(period) as usize {
             world::fail(
                 "elections",
                 format_args!("{count} in {time:.1?}, in which nothing has changed"),

@@ -71,6 +71,8 @@ impl Clients {
         let (began_at, observations) = (world::elapsed(), Arc::clone(&self.0.observations));
         self.send(node, 1, quota_request([name.clone()], 1), move |response| {
             let (code, now) = (response.entries[0].error_code, world::elapsed());
+            let message = response.entries[0].error_message.as_deref().unwrap_or_default();
+            let is_outcome_unknown = message.contains("may or may not");
             let mut observed = lock(&observations);
             if code == 0 {
                 let (newest_began_at, acknowledged_at) = observed.last_write;
@@ -80,7 +82,7 @@ impl Clients {
                 }
                 observed.last_write = (newest_began_at.max(began_at), now);
                 observed.acknowledged_writes.push(name);
-            } else if code == ResponseError::NotController.code() {
+            } else if code == ResponseError::NotController.code() && !is_outcome_unknown {
                 observed.rejected_writes.push(name);
             }
             code

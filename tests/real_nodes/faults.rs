@@ -177,7 +177,7 @@ impl Cluster {
             FaultKind::RemovedVoter => self.change_voter_until(host.unwrap(), false, ends_at).await,
             FaultKind::AddedVoter => {
                 let host = Host(self.setup.voter_count + 1);
-                self.add_node(host, &self.bootstrap_servers());
+                self.add_spare_node(host);
                 self.observed().directory_ids.remove(&host);
                 self.start(host);
                 self.change_voter_until(host, true, ends_at).await;

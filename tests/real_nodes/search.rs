@@ -27,6 +27,9 @@ fn random_schedules_violate_no_check() {
     let started_at = monotonic_time();
     let (mut simulated_time, mut traffic_hash, mut failed_seeds) =
         (Duration::ZERO, 0_u64, Vec::new());
+    // Reductions do not count.
+    let mut search_time = Duration::ZERO;
+    let cpu_time = || process_cpu_time().unwrap_or_else(|| monotonic_time() - started_at);
     let mut next_seed = first_seed;
     while time_limit
         .map_or(next_seed - first_seed < seed_count, |it| monotonic_time() - started_at < it)
@@ -41,7 +44,9 @@ fn random_schedules_violate_no_check() {
                 .faults
                 .retain(|it| numbers.split(',').any(|number| number == it.number.to_string()));
         }
+        let cpu_time_before = cpu_time();
         let outcome = schedule.run();
+        search_time += cpu_time() - cpu_time_before;
         simulated_time += outcome.simulated_time;
         traffic_hash = traffic_hash.rotate_left(1) ^ outcome.traffic_hash;
         match outcome.result.clone() {
@@ -61,7 +66,7 @@ fn random_schedules_violate_no_check() {
         next_seed - 1,
         failed_seeds.len(),
         simulated_time.as_secs_f64() / 3_600.0,
-        cpu_time().unwrap_or_else(|| monotonic_time() - started_at).as_secs_f64(),
+        search_time.as_secs_f64(),
     );
     assert_eq!(failed_seeds, [0; 0], "these seeds fail");
 }
@@ -116,7 +121,7 @@ fn reduce(
 }
 
 /// Of all threads of this process, on Linux.
-fn cpu_time() -> Option<Duration> {
+fn process_cpu_time() -> Option<Duration> {
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
     let ticks = stat.rsplit_once(')')?.1.split_whitespace().skip(11).take(2);
     Some(Duration::from_millis(10 * ticks.filter_map(|it| it.parse::<u64>().ok()).sum::<u64>()))

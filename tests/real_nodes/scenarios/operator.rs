@@ -138,7 +138,7 @@ impl Cluster {
     }
 
     /// Prepares a node that waits until it is added to the quorum.
-    pub(super) fn add_spare_node(&self, host: Host) {
+    pub(crate) fn add_spare_node(&self, host: Host) {
         self.add_node(host, &self.bootstrap_servers());
         self.format(host, InitialControllers::None);
     }
