@@ -199,6 +199,10 @@ def stale_metadata(trial: Trial) -> None:
 
 def flapping(trial: Trial) -> None:
     """Broker 1 pauses three times until it is fenced."""
+    # A controlled shutdown ends the count of the failures in earlier cases.
+    trial.cluster.brokers[1].terminate()
+    trial.start([1])
+    trial.await_in_sync()
     for _ in range(3):
         assert "flapping_brokers" not in trial.problems()
         trial.cluster.brokers[1].pause()
