@@ -119,7 +119,10 @@ impl ActiveController<'_> {
             else {
                 return;
             };
-            self.run_periodic_task(due_task);
+            // Idle records would fill the limit of proposals on a slow quorum, and no request would be taken.
+            if !matches!(due_task, DueTask::Idle) || self.leader.deferred_responses.is_empty() {
+                self.run_periodic_task(due_task);
+            }
         }
     }
 
@@ -134,7 +137,10 @@ impl ActiveController<'_> {
         if let Some(due_task) =
             self.leader.schedule.take_task_after_unfencing(may_scan, self.now.ticks)
         {
-            self.run_periodic_task(due_task);
+            // Idle records would fill the limit of proposals on a slow quorum, and no request would be taken.
+            if !matches!(due_task, DueTask::Idle) || self.leader.deferred_responses.is_empty() {
+                self.run_periodic_task(due_task);
+            }
         }
     }
 
