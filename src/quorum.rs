@@ -16,7 +16,7 @@
 //! | [`apply`] | from a proposal to its outcome: committed entries change the image; the leader barrier; retention |
 //! | [`peers`] | connections between controllers, and which of them are accepted |
 //! | [`membership`] | bootstrap of the quorum, joining, adding and removing voters |
-//! | [`leadership`] | elections, heartbeats, check quorum, crashed and stalled leaders, transfer of leadership, the role of this node |
+//! | [`leadership`] | the state machine that decides when this node follows, campaigns, leads and resigns |
 //! | [`comparison`] | the clocks and the states of the voters, compared with each other |
 //! | [`offline`] | the store of a node that does not run |
 //! | [`start`] [`publisher`] [`peer_server`] [`openraft_config`] [`openraft_types`] [`fault_handler`] | assembly |
@@ -77,8 +77,10 @@ use apply::proposer::Proposer;
 use apply::state_machine::StateMachine;
 use comparison::quorum_clock::QuorumClock;
 pub use fault_handler::FaultHandler;
-use leadership::check_quorum::QuorumCheck;
-use leadership::leadership_transfer::{Electorate, LeadershipTransfer};
+use latencies::Latencies;
+use leadership::driver::LeadershipDriver;
+use leadership::machine::ResignReason;
+use leadership::replica_rows::ReplicaRows;
 pub(crate) use log::free_space::{DiskReserve, DiskSpace};
 use log::open_store::LogStore;
 use membership::add_remove_voters::VoterManager;
@@ -119,8 +121,9 @@ struct QuorumInner {
     forwarder: Forwarder,
     peer_server: PeerServer,
     voter_manager: VoterManager,
-    quorum_check: QuorumCheck,
-    leadership_transfer: Arc<LeadershipTransfer>,
+    latencies: Latencies,
+    replica_rows: ReplicaRows,
+    leadership_driver: LeadershipDriver,
     leadership: Leadership,
     publisher: Publisher,
     event_sender: QuorumEventSender,
@@ -193,18 +196,18 @@ impl Quorum {
 
     /// The clock that the quorum was started with, corrected by those of the other voters. The whole node uses it.
     pub(crate) fn clock(&self) -> Arc<QuorumClock> {
-        Arc::clone(self.0.quorum_check.latencies.identities.clock())
+        Arc::clone(self.0.latencies.identities.clock())
     }
 
     /// The sync times and round trips of this node.
     pub(crate) fn metrics(&self) -> Arc<QuorumMetrics> {
-        Arc::clone(self.0.quorum_check.latencies.sync_times.metrics())
+        Arc::clone(self.0.latencies.sync_times.metrics())
     }
 
-    /// Transfers leadership to one of these voters, if one of them can be elected. Returns whether it did.
-    pub(crate) async fn resign_in_favour_of(&self, voters: &[BrokerId], reason: &str) -> bool {
-        let is_wanted = |id| voters.contains(&openraft_types::kafka_node_id(id));
-        self.0.leadership_transfer.resign_for(reason, Electorate::All, is_wanted).await
+    /// Asks this leader to resign in favour of one of these voters, which brokers reach.
+    pub(crate) fn resign_for_brokers(&self, voters: &[BrokerId]) {
+        let voters = voters.iter().map(|id| openraft_types::raft_node_id(*id)).collect();
+        self.0.leadership_driver.ask_to_resign(ResignReason::UnreachedByBrokers(voters));
     }
 
     /// The advertised controller listeners of this node; empty as long as they have no port.
@@ -229,7 +232,7 @@ impl Quorum {
 
     /// All members of the quorum with their positions, as this leader knows them; empty on a follower.
     pub fn replicas(&self) -> Vec<ReplicaState> {
-        self.0.quorum_check.replica_states()
+        self.0.replica_rows.replica_states()
     }
 
     /// Raises the quorum's epoch above this one, which brokers have seen: they follow no leader with an
@@ -300,7 +303,7 @@ impl Quorum {
             return Ok(());
         };
         self.0.proposer.close();
-        self.0.leadership_transfer.transfer_leadership().await;
+        self.0.leadership_driver.hand_over().await;
         let RunningState { store, hard_states_file, tasks } = running_state;
         for task in tasks {
             // These tasks end before raft, since they would take its end for a fault.
@@ -340,7 +343,7 @@ impl RemoteLeader for Quorum {
             .saturating_add(settings.controller_quorum_fetch_timeout_ms.unsigned_abs());
         let time_limit =
             if key == CHANGE_KEY { PLAN_TIMEOUT } else { Duration::from_millis(time_limit) };
-        let time_limit = time_limit + self.0.quorum_check.latencies.round_time();
+        let time_limit = time_limit + self.0.latencies.round_time();
         Box::pin(self.0.forwarder.send_unshared(key, body, time_limit))
     }
 }
@@ -359,7 +362,7 @@ impl RaftClient for Quorum {
         }
         spawn(async move {
             let time_limit = Duration::from_millis(inner.settings.raft_election_max_ms)
-                + inner.quorum_check.latencies.round_time();
+                + inner.latencies.round_time();
             let confirmation = inner.raft.ensure_linearizable(ReadPolicy::ReadIndex);
             let is_confirmed =
                 matches!(tokio::time::timeout(time_limit, confirmation).await, Ok(Ok(_)))
@@ -370,12 +373,9 @@ impl RaftClient for Quorum {
     }
 
     fn resign(&self, epoch: Epoch) {
-        let inner = Arc::clone(&self.0);
-        spawn(async move {
-            if inner.leadership.leader_term().map(term_to_epoch) == Some(epoch) {
-                inner.leadership_transfer.resign().await;
-            }
-        });
+        if self.0.leadership.leader_term().map(term_to_epoch) == Some(epoch) {
+            self.0.leadership_driver.ask_to_resign(ResignReason::ControllerStuck);
+        }
     }
 
     fn supports_quorum_transfer(&self) -> bool {

@@ -6,6 +6,7 @@
 //! needs in Kafka. `yakt status` asks in the same way.
 
 mod event_reader;
+mod leader_searches;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -19,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use self::event_reader::read_events;
+use self::leader_searches::LeaderSearches;
 use super::kafka_request::KafkaRequest;
 use super::large_reads::{LargeReadQueue, SMALL_READ_ITEMS_MAX};
 use super::leader_router::LeaderRouter;
@@ -105,10 +107,7 @@ pub struct HealthMonitor {
 struct HealthState {
     /// What other nodes have reported, by node id.
     node_conditions: BTreeMap<i32, (Ticks, NodeReport)>,
-    /// When other nodes last reported that they had answered a Fetch.
-    fetch_report_times: BTreeMap<i32, Ticks>,
-    /// The number of Fetch requests that this node had answered at its last report.
-    reported_fetch_count: u64,
+    leader_searches: LeaderSearches,
     /// The versions in the last answer of a leader, and when it came.
     leader_versions: Option<(Ticks, ControllerVersions)>,
     /// The result of the last exchange.
@@ -200,7 +199,7 @@ impl HealthMonitor {
                 loop {
                     tokio::time::sleep(CHANGE_CHECK_INTERVAL).await;
                     let has_new_fetches = leader.is_leader_remote()
-                        && self.fetch_count() != lock(&self.state).reported_fetch_count;
+                        && !self.fetch_server.searching_brokers().is_empty();
                     if has_new_fetches
                         || is_provisional
                         || self.current_state().quorum.epoch != epoch
@@ -247,14 +246,15 @@ impl HealthMonitor {
     }
 
     async fn ask_once(&self, leader: &LeaderRouter) -> ClusterHealth {
-        let fetch_count = self.fetch_count();
-        let reported_count =
-            std::mem::replace(&mut lock(&self.state).reported_fetch_count, fetch_count);
+        let searching_brokers = std::mem::take(&mut *self.fetch_server.searching_brokers());
         if !leader.is_leader_remote() {
             return self.run_evaluation(Self::evaluate).await;
         }
-        let has_answered_fetch = fetch_count != reported_count;
-        let request = health_request(&NodeReport { has_answered_fetch, ..self.local_report() });
+        let request = health_request(&NodeReport {
+            has_answered_fetch: !searching_brokers.is_empty(),
+            searching_brokers: searching_brokers.iter().map(|id| id.0).collect(),
+            ..self.local_report()
+        });
         let kafka_request = KafkaRequest {
             api: ApiKey::DescribeQuorum,
             version: DESCRIBE_QUORUM_VERSION,
@@ -283,17 +283,11 @@ impl HealthMonitor {
         }
     }
 
-    fn fetch_count(&self) -> u64 {
-        self.fetch_server.misdirected_fetch_count()
-    }
-
-    /// The other nodes that have reported a Fetch within this time.
-    pub(crate) fn voters_with_fetches(&self, age_ms_max: i64) -> Vec<BrokerId> {
-        let now = self.clock.ticks();
-        let state = lock(&self.state);
-        let recent_reports =
-            state.fetch_report_times.iter().filter(|(_, time)| now.ms_since(**time) <= age_ms_max);
-        recent_reports.map(|(id, _)| BrokerId(*id)).collect()
+    /// The brokers that have lately asked other nodes for the leader.
+    pub(crate) fn leader_searches(&self) -> LeaderSearches {
+        let searches = &mut lock(&self.state).leader_searches;
+        searches.remove_old(self.clock.ticks());
+        searches.clone()
     }
 
     /// Calls a method that evaluates the health, on a separate thread if that takes long.
@@ -349,12 +343,10 @@ impl HealthMonitor {
             state
                 .node_conditions
                 .retain(|_, (received_at, _)| now.ms_since(*received_at) <= AGE_MS_MAX);
-            state.fetch_report_times.retain(|_, time| now.ms_since(*time) <= AGE_MS_MAX);
+            state.leader_searches.remove_old(now);
             if state.node_conditions.len() < NODES_MAX {
                 let node_id = report.condition.node_id;
-                state
-                    .fetch_report_times
-                    .extend(report.has_answered_fetch.then_some((node_id, now)));
+                state.leader_searches.note_report(&report, now);
                 state.node_conditions.insert(node_id, (now, report));
             }
         }
@@ -483,6 +475,7 @@ impl HealthMonitor {
             condition,
             findings: self.metrics.findings.all(),
             has_answered_fetch: false,
+            searching_brokers: Vec::new(),
             version: Some(RELEASE_AND_COMMIT.to_owned()),
             foreign_brokers: foreign_brokers.into_iter().map(|(id, name)| (id.0, name)).collect(),
         }

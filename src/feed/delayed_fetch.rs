@@ -1,7 +1,8 @@
 //! Serves Fetch and FetchSnapshot with long polling: decides, waits for a change or the timeout, and decides
 //! again.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use kafka_protocol::messages::{
@@ -15,8 +16,8 @@ use super::fetch_reader::FetchReader;
 use super::fetch_snapshot;
 use super::foreign_brokers::ForeignBrokers;
 use super::observers::Observers;
-use crate::ids::{DivergedBroker, Epoch, ReplicaState};
-use crate::metrics::Counter;
+use crate::ids::{BrokerId, DivergedBroker, Epoch, ReplicaState};
+use crate::locks::lock;
 use crate::refusal;
 use crate::time_and_random::{Clock, Ticks};
 
@@ -27,7 +28,7 @@ pub struct FetchServer {
     observers: Arc<Observers>,
     reader: FetchReader,
     /// The requests of registered brokers that have arrived while another node led.
-    misdirected_fetches: Arc<Counter>,
+    searching_brokers: Arc<Mutex<BTreeSet<BrokerId>>>,
     foreign_brokers: Arc<ForeignBrokers>,
     clock: Arc<dyn Clock>,
     cluster_id: Arc<str>,
@@ -46,7 +47,7 @@ impl FetchServer {
             published_state,
             observers: Arc::default(),
             reader: FetchReader::default(),
-            misdirected_fetches: Arc::default(),
+            searching_brokers: Arc::default(),
             foreign_brokers: Arc::default(),
             clock,
             cluster_id: cluster_id.into(),
@@ -59,9 +60,9 @@ impl FetchServer {
         &self.cluster_id
     }
 
-    /// How often registered brokers have asked this node while another one led.
-    pub(crate) fn misdirected_fetch_count(&self) -> u64 {
-        self.misdirected_fetches.get()
+    /// The registered brokers that have asked this node while another one led. Its report to the leader empties the set.
+    pub(crate) fn searching_brokers(&self) -> MutexGuard<'_, BTreeSet<BrokerId>> {
+        lock(&self.searching_brokers)
     }
 
     /// The brokers of other clusters that fetch from this node.
@@ -155,7 +156,7 @@ impl FetchServer {
         let (decision, error) = fetch::decide_fetch(request, published_state, &ctx);
         let is_broker = || published_state.image.broker(replica.0).is_some();
         if error.is_none() && !published_state.quorum.leads() && is_broker() {
-            self.misdirected_fetches.inc();
+            self.searching_brokers().insert(replica.0);
         }
         if error == Some(FetchError::OtherCluster) && replica.0.0 >= 0 {
             let cluster_id = request.cluster_id.as_deref().unwrap_or_default();

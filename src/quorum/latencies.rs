@@ -1,5 +1,4 @@
-//! What this node has measured of its disk and its network. Time limits between controllers are a fixed part for a fast disk
-//! and a near peer, plus these times. So one configuration works on loopback, between regions and on slow disks.
+//! What this node has measured of its disk and its network. Time limits between controllers grow with these times.
 
 use std::time::Duration;
 
@@ -26,24 +25,39 @@ pub(crate) struct Latencies {
     pub(crate) identities: PeerIdentities,
 }
 
-impl Latencies {
+/// The measurements at one moment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MeasuredTimes {
+    pub(crate) sync_time: Duration,
     /// The longest of the recent round trips to other controllers.
-    pub(crate) fn round_trip(&self) -> Duration {
-        self.identities.round_trips().into_values().max().unwrap_or_default().min(ROUND_TRIP_MAX)
+    pub(crate) round_trip: Duration,
+}
+
+impl Latencies {
+    pub(crate) fn measured_times(&self) -> MeasuredTimes {
+        let round_trip = self.identities.round_trips().into_values().max().unwrap_or_default();
+        let sync_time = self.sync_times.expected_time();
+        MeasuredTimes { sync_time, round_trip: round_trip.min(ROUND_TRIP_MAX) }
     }
 
-    /// The time for one round of the protocol: until a candidate's request reaches the voters, or a write is committed.
+    /// [`MeasuredTimes::round_time`] now.
     pub(crate) fn round_time(&self) -> Duration {
+        self.measured_times().round_time()
+    }
+}
+
+impl MeasuredTimes {
+    /// The time for one round of the protocol: until a candidate's request reaches the voters, or a write is committed.
+    pub(crate) fn round_time(self) -> Duration {
         self.time_for(SYNCS_PER_ROUND, ROUND_TRIPS_PER_ROUND)
     }
 
     /// The time after a vote within which this node hears the winner, if there is one.
-    pub(crate) fn election_time(&self) -> Duration {
+    pub(crate) fn election_time(self) -> Duration {
         self.time_for(SYNCS_PER_ELECTION, ROUND_TRIPS_PER_ELECTION)
     }
 
-    fn time_for(&self, syncs: u32, round_trips: u32) -> Duration {
-        let time = self.sync_times.expected_time() * syncs + self.round_trip() * round_trips;
-        time.min(ROUND_TIME_MAX)
+    fn time_for(self, syncs: u32, round_trips: u32) -> Duration {
+        (self.sync_time * syncs + self.round_trip * round_trips).min(ROUND_TIME_MAX)
     }
 }

@@ -1,10 +1,21 @@
-//! What this node does as a leader or to become one: check quorum, crashed leaders, transfer of leadership, role.
+//! Who leads, and why. [`machine`] decides that, without a clock, a socket or a task.
+//!
+//! | file | what |
+//! |---|---|
+//! | [`machine`] | the roles of a node, and the rules that change them |
+//! | [`lease`] [`campaign`] [`progress`] | the state of a follower, of a candidate and of a leader |
+//! | [`time_limits`] | all times, derived from the settings and from measurements |
+//! | [`driver`] | gives the machine its inputs, and has openraft carry out its actions |
+//! | [`leader_crash_detection`] | one of these inputs |
+//! | [`raft_role`] [`replica_rows`] [`findings`] | what the node shows of all this |
 
-pub(super) mod check_quorum;
+mod campaign;
+pub(super) mod driver;
+mod findings;
 pub(super) mod leader_crash_detection;
-pub(super) mod leadership_transfer;
+pub(super) mod lease;
+pub(super) mod machine;
+mod progress;
 pub(super) mod raft_role;
-pub(super) mod check_progress;
-pub(super) mod election_timer;
-pub(super) mod heartbeat_timer;
-pub(super) mod leader_lease;
+pub(super) mod replica_rows;
+mod time_limits;

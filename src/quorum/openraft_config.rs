@@ -1,8 +1,8 @@
 //! The configuration of openraft, with the reasons.
 //!
 //! openraft discards the response to a heartbeat after its heartbeat interval, and that to a vote after its shortest election
-//! timeout. So it gets times that are long enough for any disk and network, and `leadership` has the timers that an operator
-//! configures: `heartbeat_timer.rs`, `leader_lease.rs` and `election_timer.rs`.
+//! timeout. So it gets times that are long enough for any disk and network, and `leadership` has the times that an operator
+//! configures.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ pub(super) fn raft_config(settings: &Settings) -> Result<openraft::Config> {
         enable_pre_vote: Some(true),
         // A restarted leader must be elected again: its term is Kafka's epoch.
         enable_leader_restore: Some(false),
-        // `raft_role.rs` decides when the node may become a candidate.
+        // `leadership/machine.rs` begins all elections.
         enable_elect: false,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: entries_to_keep(settings),
@@ -53,7 +53,7 @@ pub(super) fn raft_config(settings: &Settings) -> Result<openraft::Config> {
         max_append_entries: Some(4_096),
         install_snapshot_timeout: 10_000,
         snapshot_max_chunk_size: 1024 * 1024,
-        backoff: "10ms 20ms ...200ms".to_owned(),
+        backoff: Some("10ms 20ms ...200ms".to_owned()),
         ..openraft::Config::default()
     };
     config.validate().context("raft's timeouts")

@@ -20,7 +20,9 @@ use super::encoding::peer_messages;
 use super::encoding::peer_messages::{HelloResponse, PeerRequestHeader, PeerStatus, SnapshotStep};
 use super::encoding::raft_values;
 use super::fault_handler::FaultHandler;
-use super::leadership::leader_lease::{LeaderLease, LeaseEnd};
+use super::leadership::driver::LeadershipDriver;
+use super::leadership::lease::LeaseEnd;
+use super::leadership::machine::LeadershipEvent;
 use super::log::raft_log_storage::RaftLog;
 use super::membership::add_remove_voters::VoterManager;
 use super::membership::detect_quorum_shutdown::QuorumShutdown;
@@ -37,7 +39,7 @@ pub(super) struct PeerServer(Arc<PeerServerInner>);
 struct PeerServerInner {
     raft: Raft<TypeConfig, StateMachine>,
     replication_receiver: ReplicationReceiver,
-    lease: LeaderLease,
+    leadership: LeadershipDriver,
     identities: PeerIdentities,
     log: RaftLog,
     log_format: LogFormatVersion,
@@ -56,16 +58,17 @@ impl PeerServer {
         voter_manager: VoterManager,
         directory: PathBuf,
         voters_text: String,
-        lease: LeaderLease,
+        leadership: LeadershipDriver,
         fault_handler: FaultHandler,
     ) -> Self {
         Self(Arc::new(PeerServerInner {
             replication_receiver: ReplicationReceiver::new(
                 raft.clone(),
+                log.clone(),
                 directory,
                 identities.divergence().clone(),
             ),
-            lease,
+            leadership,
             raft,
             identities,
             log_format: log.log_format().clone(),
@@ -127,9 +130,9 @@ impl PeerServer {
             peer_messages::SNAPSHOT => self.handle_snapshot(header, &mut input).await,
             peer_messages::TRANSFER_LEADER => {
                 let request = peer_messages::read_transfer_request(&mut input)?;
-                self.end_lease(*request.from_leader());
+                self.end_lease(*request.from_leader(), *request.to_node_id());
                 let local_id = server.identities.local_key().node_id;
-                if *request.to_node_id() == local_id && !server.identities.may_lead(local_id) {
+                if *request.to_node_id() == local_id && !server.leadership.accepts_succession() {
                     return Ok(self.refusal_response(PeerStatus::Refused, header));
                 }
                 let Ok(response) = server.raft.handle_transfer_leader(request).await else {
@@ -186,7 +189,7 @@ impl PeerServer {
         if server.log.contradicts_committed(&request) {
             return Ok(self.refuse_as_diverged(header));
         }
-        server.lease.renew(request.vote);
+        server.leadership.notify(LeadershipEvent::LeaderRequest(request.vote));
         let Ok(response) = server.replication_receiver.append_entries(request).await else {
             return Ok(self.refusal_response(PeerStatus::Stopping, header));
         };
@@ -210,7 +213,7 @@ impl PeerServer {
             return Ok(self.refusal_response(status, header));
         }
         let is_pre_vote = key == peer_messages::PRE_VOTE;
-        let response = server.lease.answer_vote_request(&server.raft, request, is_pre_vote).await;
+        let response = server.leadership.answer_vote_request(request, is_pre_vote).await;
         let Ok(response) = response else {
             return Ok(self.refusal_response(PeerStatus::Stopping, header));
         };
@@ -305,9 +308,11 @@ impl PeerServer {
     }
 
     /// Notes that the leader with this vote has named a successor.
-    fn end_lease(&self, vote: Vote) {
+    fn end_lease(&self, vote: Vote, successor: u64) {
         if self.is_plausible_vote(&vote) {
-            self.0.lease.end(vote, LeaseEnd::Transfer);
+            self.0
+                .leadership
+                .notify(LeadershipEvent::LeaseEnded(vote, LeaseEnd::Transfer(successor)));
         }
     }
 

@@ -1,5 +1,5 @@
 //! Publishes the state for the other modules. The state machine sets the committed image, `leader_barrier.rs`
-//! the leader and the voters, the snapshot store the snapshots, and `check_quorum.rs` the quorum contact.
+//! the leader and the voters, the snapshot store the snapshots, and `leadership/driver.rs` the quorum contact.
 
 use std::sync::{Arc, Mutex};
 

@@ -1,7 +1,6 @@
 //! Starts a node's part of the quorum: the store, raft, and the tasks around them.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicI32;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -21,13 +20,11 @@ use super::comparison::quorum_clock::QuorumClock;
 use super::encoding::peer_messages::ReplicaKey;
 use super::fault_handler::FaultHandler;
 use super::latencies::Latencies;
-use super::leadership::check_progress::ProgressCheck;
-use super::leadership::check_quorum::QuorumCheck;
-use super::leadership::election_timer::ElectionTimer;
+use super::leadership::driver::LeadershipDriver;
 use super::leadership::leader_crash_detection::LeaderWatch;
-use super::leadership::leader_lease::LeaderLease;
-use super::leadership::leadership_transfer::LeadershipTransfer;
-use super::leadership::{heartbeat_timer, raft_role};
+use super::leadership::machine::ResignReason;
+use super::leadership::raft_role::RoleReporter;
+use super::leadership::replica_rows::ReplicaRows;
 use super::log::open_store::LogStore;
 use super::log::{deleted_directory_check, raft_log_storage};
 use super::membership::add_remove_voters::VoterManager;
@@ -87,24 +84,25 @@ impl Quorum {
             log,
             Arc::clone(&raft_environment.settings),
         );
+        let leadership_driver = LeadershipDriver::new(
+            raft.clone(),
+            raft_environment.store.log.clone(),
+            raft_environment.links.clone(),
+            raft_environment.latencies(),
+            Arc::clone(&raft_environment.settings),
+        );
         let peer_server = raft_environment.peer_server(
             &raft,
             &voter_manager,
             quorum_bootstrap::voters_text(&initial_members),
+            &leadership_driver,
         );
-        let leadership_transfer = Arc::new(LeadershipTransfer::new(
-            raft.clone(),
-            raft_environment.lease.clone(),
-            raft_environment.links.clone(),
-            raft_environment.latencies(),
-            raft_environment.heartbeat_interval(),
-        ));
-        let quorum_check = raft_environment.quorum_check(&raft, &leadership_transfer);
+        let replica_rows = raft_environment.replica_rows(&raft);
         let proposer = Proposer::new(
             raft.clone(),
             raft_environment.proposed_images.clone(),
             log_format,
-            Arc::clone(&quorum_check.lost_epoch),
+            leadership_driver.lost_epoch(),
             raft_environment.event_sender.clone(),
         );
         let time_limit_ms = raft_environment.settings.controller_quorum_fetch_timeout_ms as u64;
@@ -121,19 +119,23 @@ impl Quorum {
             Arc::clone(&raft_environment.settings),
         );
         tasks.push(raft_environment.fault_handler.spawn_vital("name resolution", names_task));
-        tasks.extend(raft_environment.spawn_background_tasks(&raft, &voter_manager, &quorum_check));
-        tasks.extend(raft_environment.spawn_leadership_tasks(&raft, &leadership_transfer));
-        tasks.extend(raft_environment.spawn_comparisons(&raft, &leadership_transfer));
+        tasks.extend(raft_environment.spawn_background_tasks(&raft, &voter_manager));
+        tasks.extend(raft_environment.spawn_leadership_tasks(
+            &raft,
+            &leadership_driver,
+            replica_rows.clone(),
+        ));
         tasks.push(raft_environment.spawn_damage_repair(&raft));
         tasks.extend(raft_environment.bootstrap_or_join(&raft, initial_members));
         let inner = QuorumInner {
-            leadership_transfer,
+            latencies: raft_environment.latencies(),
+            leadership_driver,
             raft,
             proposer,
             forwarder,
             peer_server,
             voter_manager,
-            quorum_check,
+            replica_rows,
             leadership: raft_environment.leadership,
             publisher: raft_environment.publisher,
             event_sender: raft_environment.event_sender,
@@ -159,7 +161,6 @@ pub(super) struct RaftEnvironment {
     leadership: Leadership,
     proposed_images: ProposedImages,
     identities: PeerIdentities,
-    lease: LeaderLease,
     links: PeerLinks,
     hard_states_file: PeerHardStatesFile,
     pub(super) store: LogStore,
@@ -205,7 +206,6 @@ impl RaftEnvironment {
                 identities.clone(),
             ),
             identities,
-            lease: LeaderLease::new(&settings),
             links: PeerLinks::default(),
             history: StoredLogHistory::new(
                 store.entries_keyspace.clone(),
@@ -285,6 +285,7 @@ impl RaftEnvironment {
         raft: &Raft<TypeConfig, StateMachine>,
         voter_manager: &VoterManager,
         voters: String,
+        leadership_driver: &LeadershipDriver,
     ) -> PeerServer {
         PeerServer::new(
             raft.clone(),
@@ -293,29 +294,20 @@ impl RaftEnvironment {
             voter_manager.clone(),
             self.settings.metadata_log_dir.clone(),
             voters,
-            self.lease.clone(),
+            leadership_driver.clone(),
             self.fault_handler.clone(),
         )
     }
 
-    fn quorum_check(
-        &self,
-        raft: &Raft<TypeConfig, StateMachine>,
-        leadership_transfer: &Arc<LeadershipTransfer>,
-    ) -> QuorumCheck {
-        QuorumCheck {
+    fn replica_rows(&self, raft: &Raft<TypeConfig, StateMachine>) -> ReplicaRows {
+        ReplicaRows {
             raft: raft.clone(),
             publisher: self.publisher.clone(),
             history: self.history.clone(),
-            leadership: self.leadership.clone(),
-            leadership_transfer: Arc::clone(leadership_transfer),
-            links: self.links.clone(),
-            latencies: self.latencies(),
-            lease_timeout: Duration::from_millis(self.settings.raft_election_min_ms),
-            fetch_timeout_ms: self.settings.controller_quorum_fetch_timeout_ms,
+            identities: self.identities.clone(),
             clock: Arc::clone(&self.clock),
-            lost_epoch: Arc::new(AtomicI32::new(-1)),
             caught_up_times: Arc::default(),
+            published_at: None,
         }
     }
 
@@ -328,44 +320,45 @@ impl RaftEnvironment {
         Latencies { sync_times, identities: self.identities.clone() }
     }
 
-    /// Starts the timers for elections and heartbeats, and the checks that end a leadership.
+    /// Starts the state machine of leadership, and the tasks that give it inputs.
     fn spawn_leadership_tasks(
         &self,
         raft: &Raft<TypeConfig, StateMachine>,
-        leadership_transfer: &Arc<LeadershipTransfer>,
+        driver: &LeadershipDriver,
+        rows: ReplicaRows,
     ) -> Vec<JoinHandle<()>> {
-        let heartbeat_interval = self.heartbeat_interval();
-        let election_timer = ElectionTimer {
-            raft: raft.clone(),
-            identities: self.identities.clone(),
-            log: self.store.log.clone(),
-            initial_vote: self.store.log.vote(),
-            lease: self.lease.clone(),
-            latencies: self.latencies(),
-            heartbeat_interval,
-            election_time_min: Duration::from_millis(self.settings.raft_election_min_ms / 2),
+        let (identities, log) = (|| self.identities.clone(), || self.store.log.clone());
+        let fetch_timeout_ms = self.settings.controller_quorum_fetch_timeout_ms.unsigned_abs();
+        let silence_max = Duration::from_millis(fetch_timeout_ms);
+        let role = RoleReporter::new(self.leadership.clone(), identities(), log(), silence_max);
+        let resign = |reason: ResignReason| {
+            let driver = driver.clone();
+            move || driver.ask_to_resign(reason.clone())
         };
-        let heartbeats =
-            heartbeat_timer::send_heartbeats(raft.clone(), self.lease.clone(), heartbeat_interval);
-        let progress_check = ProgressCheck::new(
+        let status_task = peer_status_exchange::negotiate_formats(
             raft.clone(),
-            Arc::clone(leadership_transfer),
-            self.lease.clone(),
-            self.links.clone(),
-            self.latencies(),
+            identities(),
+            log(),
+            resign(ResignReason::UnreachedByVoters),
+        );
+        let state_task = peer_comparison::compare_states(
+            raft.clone(),
+            identities(),
+            self.publisher.clone(),
+            resign(ResignReason::DifferentState),
         );
         let fault = &self.fault_handler;
         let mut tasks = vec![
-            fault.spawn_vital("the election timer", election_timer.run()),
-            fault.spawn_vital("the heartbeat timer", async { drop(heartbeats.await) }),
-            fault.spawn_vital("the check of syncs and commits", progress_check.run()),
+            fault.spawn_vital("leadership", driver.clone().run(role, rows, fault.clone())),
+            fault.spawn_vital("the exchange with the other members", status_task),
+            fault.spawn_vital("the comparison of states", state_task),
         ];
         if self.settings.yakt_crash_detection_enable {
             let watch = LeaderWatch {
                 raft: raft.clone(),
                 identities: self.identities.clone(),
-                lease: self.lease.clone(),
-                heartbeat_interval,
+                driver: driver.clone(),
+                heartbeat_interval: self.heartbeat_interval(),
             };
             tasks.push(fault.spawn_vital("the check of the leader's process", watch.run()));
         }
@@ -377,17 +370,7 @@ impl RaftEnvironment {
         &self,
         raft: &Raft<TypeConfig, StateMachine>,
         voter_manager: &VoterManager,
-        quorum_check: &QuorumCheck,
-    ) -> [JoinHandle<()>; 8] {
-        let role_task = raft_role::watch_raft_role(
-            raft.clone(),
-            self.leadership.clone(),
-            self.identities.clone(),
-            self.store.log.clone(),
-            self.lease.clone(),
-            self.fault_handler.clone(),
-            Duration::from_millis(self.settings.controller_quorum_fetch_timeout_ms.unsigned_abs()),
-        );
+    ) -> [JoinHandle<()>; 6] {
         let retention_task = LogRetention {
             raft: raft.clone(),
             settings: Arc::clone(&self.settings),
@@ -402,15 +385,8 @@ impl RaftEnvironment {
         let directory = self.settings.metadata_log_dir.clone();
         let directory_task =
             deleted_directory_check::watch_directory(directory, self.fault_handler.clone());
-        let leadership_transfer = Arc::clone(&quorum_check.leadership_transfer);
-        let resign = move || {
-            let leadership_transfer = Arc::clone(&leadership_transfer);
-            async move { leadership_transfer.resign().await }
-        };
-        let identities = self.identities.clone();
-        let log = self.store.log.clone();
-        let format_task =
-            peer_status_exchange::negotiate_formats(raft.clone(), identities, log, resign);
+        let clock_task =
+            peer_comparison::compare_clocks(self.identities.clone(), self.publisher.clone());
         let fault = &self.fault_handler;
         let hard_state_task = peer_status_exchange::check_own_hard_state(
             self.identities.clone(),
@@ -422,33 +398,10 @@ impl RaftEnvironment {
                 "the file of hard states",
                 self.hard_states_file.clone().write_periodically(),
             ),
-            fault.spawn_vital("the check of raft's state", role_task),
-            fault.spawn_vital("the leader's quorum check", quorum_check.clone().run()),
             fault.spawn_vital("log retention", retention_task.run()),
             fault.spawn_vital("the check of the voter set", repair_task),
             fault.spawn_vital("the check of the data directory", directory_task),
-            fault.spawn_vital("log format negotiation", format_task),
-        ]
-    }
-
-    /// Starts the tasks that compare this node with the voters.
-    fn spawn_comparisons(
-        &self,
-        raft: &Raft<TypeConfig, StateMachine>,
-        leadership_transfer: &Arc<LeadershipTransfer>,
-    ) -> [JoinHandle<()>; 2] {
-        let leadership_transfer = Arc::clone(leadership_transfer);
-        let resign = move || {
-            let leadership_transfer = Arc::clone(&leadership_transfer);
-            async move { leadership_transfer.resign().await }
-        };
-        let (identities, publisher) = (self.identities.clone(), self.publisher.clone());
-        let clock_task = peer_comparison::compare_clocks(identities.clone(), publisher.clone());
-        let state_task =
-            peer_comparison::compare_states(raft.clone(), identities, publisher, resign);
-        [
-            self.fault_handler.spawn_vital("the comparison of clocks", clock_task),
-            self.fault_handler.spawn_vital("the comparison of states", state_task),
+            fault.spawn_vital("the comparison of clocks", clock_task),
         ]
     }
 

@@ -12,6 +12,7 @@ mod changed_directory_or_address;
 mod crashed_leader;
 mod formats;
 mod handover;
+mod leadership;
 mod lost_majority_contact;
 mod migrated_to_kafka;
 mod recovery;

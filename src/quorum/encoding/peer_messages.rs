@@ -30,7 +30,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{BufMut, Bytes};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 
@@ -222,15 +222,30 @@ pub(crate) fn read_append_request(
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
+/// The result of an append, without the log ids that its sender knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AppendResponse {
+    Success,
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl From<AppendResult<TypeConfig>> for AppendResponse {
+    fn from(result: AppendResult<TypeConfig>) -> Self {
+        match result {
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { .. }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+}
+
 /// Body of the response to an append.
-pub(crate) fn write_append_response(
-    out: &mut Vec<u8>,
-    response: &AppendEntriesResponse<TypeConfig>,
-) {
+pub(crate) fn write_append_response(out: &mut Vec<u8>, response: &AppendResponse) {
     match response {
-        AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => out.put_u8(0),
-        AppendEntriesResponse::Conflict => out.put_u8(1),
-        AppendEntriesResponse::HigherVote(vote) => {
+        AppendResponse::Success => out.put_u8(0),
+        AppendResponse::Conflict => out.put_u8(1),
+        AppendResponse::HigherVote(vote) => {
             out.put_u8(2);
             raft_values::write_vote(out, vote);
         }
@@ -238,13 +253,11 @@ pub(crate) fn write_append_response(
 }
 
 /// The inverse of [`write_append_response`].
-pub(crate) fn read_append_response(
-    input: &mut ByteReader,
-) -> Result<AppendEntriesResponse<TypeConfig>> {
+pub(crate) fn read_append_response(input: &mut ByteReader) -> Result<AppendResponse> {
     let response = match input.read_u8()? {
-        0 => AppendEntriesResponse::Success,
-        1 => AppendEntriesResponse::Conflict,
-        2 => AppendEntriesResponse::HigherVote(input.read_vote()?),
+        0 => AppendResponse::Success,
+        1 => AppendResponse::Conflict,
+        2 => AppendResponse::HigherVote(input.read_vote()?),
         other => bail!("unknown result of an append: {other}"),
     };
     input.expect_end()?;
@@ -255,13 +268,14 @@ pub(crate) fn read_append_response(
 pub(crate) fn write_vote_request(out: &mut Vec<u8>, request: &VoteRequest<TypeConfig>) {
     raft_values::write_vote(out, &request.vote);
     raft_values::write_log_id(out, request.last_log_id.as_ref());
-    out.put_u8(u8::from(request.leadership_transfer));
+    out.put_u8(u8::from(request.leadership_transfer_from.is_some()));
 }
 
 /// The inverse of [`write_vote_request`].
 pub(crate) fn read_vote_request(input: &mut ByteReader) -> Result<VoteRequest<TypeConfig>> {
     let mut request = VoteRequest::new(input.read_vote()?, input.read_log_id()?);
-    request.leadership_transfer = input.read_bool()?;
+    // The request only says that a leader has authorized it. The receiver puts in that leader's vote.
+    request.leadership_transfer_from = input.read_bool()?.then_some(request.vote);
     input.expect_end()?;
     Ok(request)
 }

@@ -1,7 +1,7 @@
 //! Begins an election as soon as the process of the leader has ended.
 //!
 //! The kernel closes the connections and listeners of a process that ends. So each voter keeps an idle connection to
-//! its leader. If that is closed and a new one is refused, the voter ends the leader's lease, and `election_timer.rs` asks for
+//! its leader. If that is closed and a new one is refused, the voter ends the leader's lease, and `machine.rs` asks for
 //! pre-votes.
 //!
 //! The other voters grant a pre-vote only if they have ended the lease, too, so a firewall in front of one voter causes
@@ -19,7 +19,9 @@ use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
-use super::leader_lease::{LeaderLease, LeaseEnd};
+use super::driver::LeadershipDriver;
+use super::lease::LeaseEnd;
+use super::machine::LeadershipEvent;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::openraft_types::{Member, TypeConfig, Vote};
 use crate::quorum::peers::hello;
@@ -35,7 +37,7 @@ const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct LeaderWatch {
     pub(crate) raft: Raft<TypeConfig, StateMachine>,
     pub(crate) identities: PeerIdentities,
-    pub(crate) lease: LeaderLease,
+    pub(crate) driver: LeadershipDriver,
     /// The interval of the leader's heartbeats.
     pub(crate) heartbeat_interval: Duration,
 }
@@ -66,7 +68,7 @@ impl LeaderWatch {
                         "the leader, node {leader}, has closed its connection and refuses new ones: the \
                          election begins as soon as a majority has noticed that"
                     );
-                    self.lease.end(vote, LeaseEnd::Crash);
+                    self.driver.notify(LeadershipEvent::LeaseEnded(vote, LeaseEnd::Crash));
                 }
             };
             let outcome = tokio::select! {
@@ -74,7 +76,7 @@ impl LeaderWatch {
                 outcome = watch_leader => outcome,
             };
             if outcome.is_err() {
-                // `raft_role.rs` reports that raft has stopped.
+                // `driver.rs` reports that raft has stopped.
                 return pending().await;
             }
         }

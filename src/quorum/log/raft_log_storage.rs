@@ -137,6 +137,12 @@ impl RaftLog {
         self.0.writer.with_progress(|progress| progress.hard_state)
     }
 
+    /// Waits until all entries that were appended so far are on the disk.
+    pub(crate) async fn wait_for_appends(&self) {
+        let sequence = self.lock_cache().append_sequence;
+        self.0.writer.wait_until_written(sequence).await;
+    }
+
     /// The newest vote.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.lock_cache().log_state.vote

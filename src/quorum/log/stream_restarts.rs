@@ -12,13 +12,13 @@ use futures::stream::{self, BoxStream, Stream, StreamExt};
 use openraft::error::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::storage::Snapshot;
+use openraft::type_config::alias::SnapshotOf;
 use openraft::{AnyError, OptionalSend};
 
-use crate::quorum::openraft_types::{CommittedLeaderId, Member, TypeConfig, Vote};
+use crate::quorum::openraft_types::{Member, TypeConfig, Vote};
 
 type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 
@@ -75,7 +75,7 @@ impl<N: RaftNetworkV2<TypeConfig>> RaftNetworkV2<TypeConfig> for RestartableNetw
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
@@ -99,7 +99,7 @@ impl<N: RaftNetworkV2<TypeConfig>> RaftNetworkV2<TypeConfig> for RestartableNetw
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> RpcResult<AppendEntriesResponse<TypeConfig>> {
+    ) -> RpcResult<AppendResult<TypeConfig>> {
         self.network.append_entries(request, option).await
     }
 
@@ -130,7 +130,7 @@ impl<N: RaftNetworkV2<TypeConfig>> RaftNetworkV2<TypeConfig> for RestartableNetw
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<CommittedLeaderId, u64, Member, N::SnapshotData>,
+        snapshot: SnapshotOf<TypeConfig, N::SnapshotData>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {

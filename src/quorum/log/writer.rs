@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use fjall::{AbstractTree, Database, Keyspace, OwnedWriteBatch, PersistMode};
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use super::fjall_watchdog::watch_database;
 use super::group_commit::{StoreOperation, WriteGroup, fail_operation};
@@ -64,6 +64,8 @@ pub(crate) struct WriterProgress {
     pub(crate) commit_sequence: u64,
     /// The hard state on the disk.
     pub(crate) hard_state: HardState,
+    /// Tells that `written_sequence` has risen.
+    written_signal: Arc<Notify>,
 }
 
 /// Sends operations to the thread. The thread ends when the last clone is dropped.
@@ -145,6 +147,17 @@ impl LogWriter {
         self.send(op(done_sender));
         let stopped_error = |_| io::Error::other("the thread that writes the log has ended");
         receiver.await.map_err(stopped_error)?
+    }
+
+    /// Waits until the append with this sequence is durable.
+    pub(crate) async fn wait_until_written(&self, sequence: u64) {
+        let signal_unless_written = |progress: &mut WriterProgress| {
+            let is_written = progress.written_sequence >= sequence;
+            (!is_written).then(|| Arc::clone(&progress.written_signal).notified_owned())
+        };
+        while let Some(signal) = self.with_progress(signal_unless_written) {
+            signal.await;
+        }
     }
 
     /// The fault handler of this node.
@@ -266,7 +279,9 @@ impl WriterThread {
         }
         self.committed_on_disk = committed_id;
         if let Some(sequence) = group.append_sequence {
-            lock(&self.progress).written_sequence = sequence;
+            let mut progress = lock(&self.progress);
+            progress.written_sequence = sequence;
+            progress.written_signal.notify_waiters();
         }
         let Some(vote) = group.vote else {
             return Ok(());

@@ -249,7 +249,7 @@ impl VoterManager {
         };
         let mut updates: Vec<_> = membership.nodes().filter_map(needed_update).collect();
         // Learners are future voters. The leader that added them may have failed.
-        let learner = membership.learner_ids().find(|id| self.changes.is_responsive(*id));
+        let learner = membership.non_write_voter_ids().find(|id| self.changes.is_responsive(*id));
         let learner = learner.and_then(|id| Some((id, membership.get_node(&id)?.clone())));
         updates
             .extend(learner.filter(|(id, _)| updates.iter().all(|(other_id, _)| other_id != id)));

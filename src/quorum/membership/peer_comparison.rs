@@ -71,12 +71,12 @@ pub(crate) async fn compare_clocks(identities: PeerIdentities, publisher: Publis
     }
 }
 
-/// Checks the state until the node stops. `resign` gives up leadership.
-pub(crate) async fn compare_states<F: Future<Output = ()>>(
+/// Checks the state until the node stops. `resign` asks this leader to resign.
+pub(crate) async fn compare_states(
     raft: Raft<TypeConfig, StateMachine>,
     identities: PeerIdentities,
     publisher: Publisher,
-    resign: impl Fn() -> F,
+    resign: impl Fn(),
 ) {
     let hashes = identities.state_hashes();
     let mut recent_offsets = VecDeque::new();
@@ -109,7 +109,7 @@ pub(crate) async fn compare_states<F: Future<Output = ()>>(
             last_agreement = agreement;
         }
         if hashes.is_outvoted() && raft.is_leader() {
-            resign().await;
+            resign();
         }
     }
 }

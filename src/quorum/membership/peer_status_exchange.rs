@@ -119,12 +119,12 @@ impl<'a> MemberExchanges<'a> {
     }
 }
 
-/// Exchanges formats with the others until the node stops. `resign` gives up leadership.
-pub(crate) async fn negotiate_formats<F: Future<Output = ()>>(
+/// Exchanges formats with the others until the node stops. `resign` asks this leader to resign.
+pub(crate) async fn negotiate_formats(
     raft: Raft<TypeConfig, StateMachine>,
     identities: PeerIdentities,
     log: RaftLog,
-    resign: impl Fn() -> F,
+    resign: impl Fn(),
 ) {
     let (identities, log, log_format) = (&identities, &log, log.log_format());
     let mut exchanges = MemberExchanges::new(identities, log);
@@ -193,7 +193,7 @@ pub(crate) async fn negotiate_formats<F: Future<Output = ()>>(
                      resigns. Their logs have the reason; check its certificate and its address \
                      in controller.quorum.voters or advertised.listeners"
             );
-            resign().await;
+            resign();
         }
     }
 }

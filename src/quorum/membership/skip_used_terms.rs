@@ -43,9 +43,14 @@ pub(crate) async fn skip_past_term(
     last_log_id: LogId,
 ) -> Result<()> {
     let mut request = VoteRequest::new(Vote::new(term, UNUSED_NODE_ID), Some(last_log_id));
-    // This node asks itself, so there is no leader to protect.
-    request.leadership_transfer = true;
-    raft.vote(request).await.context("raft has stopped").map(drop)
+    // The first request is queued at once, which the creation of a quorum relies on.
+    let response = raft.vote(request.clone()).await.context("raft has stopped")?;
+    if !response.vote_granted {
+        // This node asks itself, so there is no leader to protect.
+        request.leadership_transfer_from = Some(response.vote);
+        raft.vote(request).await.context("raft has stopped")?;
+    }
+    Ok(())
 }
 
 /// Raises the term of a quorum of one to the clock, since its disk may be an older copy.
@@ -93,7 +98,7 @@ pub(crate) async fn raise_peer_term(identities: &PeerIdentities, id: u64, term: 
         connect::connect_to_member(identities, id, member, CONNECT_TIMEOUT).await?;
     for step in (STEP_OF_FIRST_RELEASE..term).step_by(STEP_OF_FIRST_RELEASE as usize) {
         let mut request = VoteRequest::new(Vote::new(step, UNUSED_NODE_ID), Some(max_log_id()));
-        request.leadership_transfer = true;
+        request.leadership_transfer_from = Some(request.vote);
         let response = connection.exchange_request(peer_messages::VOTE, |out| {
             peer_messages::write_request_header(out, &header);
             peer_messages::write_vote_request(out, &request);

@@ -457,11 +457,9 @@ impl PeerIdentities {
         round_trips.insert(node, (round_trip, Instant::now()));
     }
 
-    /// Whether this node has answered a request that needs no disk within this time.
-    pub(crate) fn has_answered(&self, node: u64, time_limit: Duration) -> bool {
-        lock(&self.0.round_trips)
-            .get(&node)
-            .is_some_and(|(_, ended_at)| ended_at.elapsed() <= time_limit)
+    /// The time since this node last answered a request that needs no disk.
+    pub(crate) fn last_answer_age(&self, node: u64) -> Option<Duration> {
+        lock(&self.0.round_trips).get(&node).map(|(_, ended_at)| ended_at.elapsed())
     }
 
     /// The last round trip to each node that has answered recently.

@@ -116,17 +116,18 @@ impl Link {
         }
     }
 
-    /// For how long the oldest entries have been in the network, beyond the time for their bytes.
+    /// For how long the oldest entries have been in the network.
+    pub(crate) fn entries_wait_time(&self) -> Duration {
+        let times = self.awaited_entries.as_ref().zip(self.answered_heartbeats);
+        times.map_or(Duration::ZERO, |(entries, (first, last))| last - entries.sent_at.max(first))
+    }
+
+    /// The same beyond the time for their bytes.
     pub(crate) fn overdue_time(&self) -> Duration {
-        let (Some(entries), Some((first, last))) =
-            (&self.awaited_entries, self.answered_heartbeats)
-        else {
-            return Duration::ZERO;
-        };
-        let is_moving = entries.dead_connection_count < DEAD_CONNECTIONS_MAX;
-        let excused_time =
-            if is_moving { transfer_time(entries.size_bytes) } else { Duration::ZERO };
-        last.duration_since(entries.sent_at.max(first)).saturating_sub(excused_time)
+        let entries = self.awaited_entries.as_ref();
+        let moving_entries = entries.filter(|it| it.dead_connection_count < DEAD_CONNECTIONS_MAX);
+        let excused_time = transfer_time(moving_entries.map_or(0, |entries| entries.size_bytes));
+        self.entries_wait_time().saturating_sub(excused_time)
     }
 
     /// Whether the entries should be sent again on a new connection. It is counted as done.

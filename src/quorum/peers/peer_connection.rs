@@ -10,8 +10,8 @@ use anyhow::{Context, Error, Result, anyhow, ensure};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::FutureExt;
 use futures::future::{Either, select};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, split};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
+use tokio::time::{Instant, timeout_at};
 
 use crate::ids::Endpoint;
 use crate::metrics::RaftChannelMetrics;
@@ -37,6 +37,10 @@ pub(crate) struct PeerConnection {
     stream: ConnectionStream,
     metrics: Arc<RaftChannelMetrics>,
     read_buffer: BytesMut,
+    /// What the socket has not accepted of the last request.
+    unsent_bytes: Bytes,
+    /// Whether that request is not written and flushed yet.
+    is_sending: bool,
     /// Correlation id of the last request.
     last_request_id: i32,
     /// Correlation id of the last response.
@@ -87,6 +91,8 @@ impl PeerConnection {
             stream,
             metrics: Arc::clone(security.channel()),
             read_buffer: BytesMut::new(),
+            unsent_bytes: Bytes::new(),
+            is_sending: false,
             last_request_id: 0,
             last_response_id: 0,
             wait_started_at: None,
@@ -110,96 +116,121 @@ impl PeerConnection {
         version: i16,
         body: impl FnOnce(&mut Vec<u8>),
     ) -> Result<i32> {
+        self.finish_request().await?;
+        let correlation = self.begin_request(key, version, body)?;
+        self.finish_request().await.map(|()| correlation)
+    }
+
+    /// Sends the rest of the last request.
+    pub(super) async fn finish_request(&mut self) -> Result<()> {
+        while self.is_sending {
+            self.transfer().await?;
+        }
+        Ok(())
+    }
+
+    /// Gives the socket what it accepts of a request now, which usually is all. A wait for a response sends the rest.
+    pub(super) fn begin_request(
+        &mut self,
+        key: i16,
+        version: i16,
+        body: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<i32> {
+        ensure!(!self.is_sending, "an earlier request is not sent yet");
         self.last_request_id = self.last_request_id.wrapping_add(1);
-        let frame = peer_messages::encode_request(key, version, self.last_request_id, body);
-        self.write_frame(&frame).await?;
+        self.unsent_bytes =
+            peer_messages::encode_request(key, version, self.last_request_id, body).into();
         self.metrics.requests.inc();
-        self.metrics.outgoing_bytes.add(frame.len() as u64);
+        self.metrics.outgoing_bytes.add(self.unsent_bytes.len() as u64);
+        let send = send_all(&mut self.stream, &mut self.unsent_bytes).now_or_never();
+        self.is_sending = send.transpose()?.is_none();
         Ok(self.last_request_id)
     }
 
-    /// Sends the whole frame, and reads responses meanwhile: a peer with many responses to send accepts no
-    /// further request until they are sent.
-    async fn write_frame(&mut self, mut frame: &[u8]) -> Result<()> {
-        // Usually the socket accepts the whole frame at once.
-        if let Some(write_result) = self.stream.write_buf(&mut frame).now_or_never() {
-            ensure!(
-                write_result.context("cannot send to the peer")? > 0,
-                "the peer closed the connection"
-            );
-        }
-        loop {
-            if frame.is_empty()
-                && let Some(flush_result) = self.stream.flush().now_or_never()
-            {
-                return flush_result.context("cannot send to the peer");
-            }
+    /// Sends more of the request, or reads. A peer with many responses to send accepts no further request until they are sent.
+    /// Each byte in either direction begins the time limit again; a repeated call does not.
+    async fn transfer(&mut self) -> Result<()> {
+        let deadline = *self.wait_started_at.get_or_insert_with(Instant::now) + self.time_limit;
+        let read_result = if self.is_sending {
             let (mut reader, mut writer) = split(&mut self.stream);
-            let send = async {
-                if frame.is_empty() {
-                    writer.flush().await.map(|()| 1)
-                } else {
-                    writer.write_buf(&mut frame).await
-                }
-            };
+            let unsent_length = self.unsent_bytes.len();
+            let may_read = self.read_buffer.len() < READ_BUFFER_BYTES_MAX;
             let transfer = async {
                 tokio::select! {
                     biased;
-                    sent = send => sent.context("cannot send to the peer"),
-                    read = reader.read_buf(&mut self.read_buffer), if self.read_buffer.len() < READ_BUFFER_BYTES_MAX => {
-                        self.wait_started_at = None;
-                        read.context("cannot read from the peer")
-                    }
+                    sent = send_all(&mut writer, &mut self.unsent_bytes) => Either::Left(sent),
+                    read = reader.read_buf(&mut self.read_buffer), if may_read => Either::Right(read),
                 }
             };
-            // A peer that accepts no data blocks the writer, and with it the responses.
-            let bytes_transferred =
-                timeout(self.time_limit, transfer).await.context("the peer accepts no data")??;
-            ensure!(bytes_transferred > 0, "the peer closed the connection");
-        }
+            match timeout_at(deadline, transfer).await {
+                Ok(Either::Right(read_result)) => read_result,
+                Err(elapsed) if self.unsent_bytes.len() == unsent_length => {
+                    return Err(elapsed).context("the peer accepts no data");
+                }
+                result => {
+                    (self.is_sending, self.wait_started_at) = (result.is_err(), None);
+                    return if let Ok(Either::Left(sent)) = result { sent } else { Ok(()) };
+                }
+            }
+        } else {
+            let read = self.stream.read_buf(&mut self.read_buffer);
+            timeout_at(deadline, read).await.context("the peer does not answer")?
+        };
+        ensure!(
+            read_result.context("cannot read from the peer")? > 0,
+            "the peer closed the connection"
+        );
+        self.wait_started_at = None;
+        Ok(())
     }
 
     /// The body of the response to this request. It can be dropped and called again without losing data.
-    /// Earlier responses belong to callers that did not wait.
     pub(crate) async fn receive_response(&mut self, correlation: i32) -> Result<Bytes> {
         loop {
-            while let Some(mut frame) = self.next_frame()? {
-                self.last_response_id = self.last_response_id.wrapping_add(1);
-                ensure!(
-                    frame.get_i32() == self.last_response_id,
-                    "a response of the peer is out of order"
-                );
-                if self.last_response_id == correlation {
-                    return Ok(frame);
-                }
+            if let Some(body) = self.take_response(correlation)? {
+                return Ok(body);
             }
-            // A repeated call does not extend the time limit; arriving data does.
-            let wait_start = *self.wait_started_at.get_or_insert_with(Instant::now);
-            let read_future = self.stream.read_buf(&mut self.read_buffer);
-            let read_result = timeout_at(wait_start + self.time_limit, read_future).await;
-            let bytes_read = read_result
-                .context("the peer does not answer")?
-                .context("cannot read from the peer")?;
-            ensure!(bytes_read > 0, "the peer closed the connection");
-            self.wait_started_at = None;
+            self.transfer().await?;
         }
     }
 
-    /// The same, or the result of `interrupt` if that comes first: the next request need not wait for this
-    /// response.
+    /// The same, or the result of `next_request` if that comes first, once the last request is sent.
     pub(crate) async fn receive_unless_interrupted<M>(
         &mut self,
         correlation: i32,
-        interrupt: Option<impl Future<Output = M>>,
+        next_request: Option<impl Future<Output = M>>,
     ) -> Either<M, Result<Bytes>> {
+        while self.is_sending {
+            if let Some(response) = self.take_response(correlation).transpose() {
+                return Either::Right(response);
+            }
+            if let Err(error) = self.transfer().await {
+                return Either::Right(Err(error));
+            }
+        }
         let receive = pin!(self.receive_response(correlation));
-        let Some(interrupt) = interrupt else {
+        let Some(next_request) = next_request else {
             return Either::Right(receive.await);
         };
-        match select(pin!(interrupt), receive).await {
-            Either::Left((interrupt, _)) => Either::Left(interrupt),
-            Either::Right((response, _)) => Either::Right(response),
+        match select(receive, pin!(next_request)).await {
+            Either::Left((response, _)) => Either::Right(response),
+            Either::Right((next_request, _)) => Either::Left(next_request),
         }
+    }
+
+    /// The response to this request, if it has been read. Earlier responses belong to callers that did not wait.
+    fn take_response(&mut self, correlation: i32) -> Result<Option<Bytes>> {
+        while let Some(mut frame) = self.next_frame()? {
+            self.last_response_id = self.last_response_id.wrapping_add(1);
+            ensure!(
+                frame.get_i32() == self.last_response_id,
+                "a response of the peer is out of order"
+            );
+            if self.last_response_id == correlation {
+                return Ok(Some(frame));
+            }
+        }
+        Ok(None)
     }
 
     /// Makes the kernel end the connection if data that it has sent is not acknowledged for this long.
@@ -256,6 +287,12 @@ impl PeerConnection {
         self.read_buffer.advance(4);
         Ok(Some(self.read_buffer.split_to(length).freeze()))
     }
+}
+
+/// It can be dropped and called again.
+async fn send_all(stream: &mut (impl AsyncWrite + Unpin), bytes: &mut Bytes) -> Result<()> {
+    stream.write_all_buf(bytes).await.context("cannot send to the peer")?;
+    stream.flush().await.context("cannot send to the peer")
 }
 
 #[cfg(test)]

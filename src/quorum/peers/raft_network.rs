@@ -11,7 +11,7 @@ use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, select};
 use futures::stream::{BoxStream, Stream, StreamExt};
@@ -19,11 +19,11 @@ use openraft::OptionalSend;
 use openraft::error::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use rustix::io::Errno;
-use tokio::time::{Instant, Interval, MissedTickBehavior};
+use tokio::time::{Instant, Interval, MissedTickBehavior, timeout};
 
 use super::commit_linger;
 use super::connection_pool::ConnectionPool;
@@ -34,7 +34,7 @@ use super::peer_connection::RESPONSE_TIMEOUT;
 use super::reachability_log::PeerReachability;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages;
-use crate::quorum::encoding::peer_messages::SnapshotStep;
+use crate::quorum::encoding::peer_messages::{AppendResponse, SnapshotStep};
 use crate::quorum::encoding::raft_values;
 use crate::quorum::log::quorum_state::HardState;
 use crate::quorum::openraft_types::{LogId, Member, TypeConfig, Vote};
@@ -93,9 +93,9 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         let write_body = |out: &mut Vec<u8>| peer_messages::write_append_request(out, &request);
-        let take = |input: &mut ByteReader| read_checked_response(input, &request.vote);
+        let take = |input: &mut ByteReader| InFlight::new(0, &request).read_result(input);
         self.exchange_request(peer_messages::APPEND, option.soft_ttl(), write_body, take)
             .await
             .map_err(|error| self.unreachable_error(&error).into())
@@ -104,11 +104,11 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
     fn stream_append<'s, S>(
         &'s mut self,
         mut input: S,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> BoxFuture<
         's,
         Result<
-            BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>,
+            BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>,
             RPCError<TypeConfig>,
         >,
     >
@@ -120,7 +120,10 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
                 let Some(request) = input.next().await else {
                     return Ok(futures::stream::empty().boxed());
                 };
-                let body = self.send_heartbeat(&request, interval).await;
+                // The next heartbeat begins with new connections.
+                let body =
+                    timeout(option.hard_ttl(), self.send_heartbeat(&request, interval)).await;
+                let body = body.context("the peer does not answer").flatten();
                 let response = body
                     .and_then(|body| self.read_append_response(&InFlight::new(0, &request), body));
                 let response = response.map_err(|error| self.unreachable_error(&error))?;
@@ -204,17 +207,6 @@ fn check_vote(peer_vote: &Vote, local_vote: &Vote) -> Result<()> {
     Ok(())
 }
 
-fn read_checked_response(
-    input: &mut ByteReader,
-    local_vote: &Vote,
-) -> Result<AppendEntriesResponse<TypeConfig>> {
-    let response = peer_messages::read_append_response(input)?;
-    if let AppendEntriesResponse::HigherVote(peer_vote) = &response {
-        check_vote(peer_vote, local_vote)?;
-    }
-    Ok(response)
-}
-
 impl PeerClient {
     async fn request_vote(
         &mut self,
@@ -247,7 +239,12 @@ impl PeerClient {
         let mut peer_vote = vote;
         self.with_link(|link| link.forget_entries());
         while let Some(step) = steps.next().await.transpose()? {
+            if let SnapshotStep::Chunk { bytes, .. } = &step {
+                let chunk = SentEntries { first_index: u64::MAX, size_bytes: bytes.len() };
+                self.with_link(|link| link.await_entries(chunk, Instant::now()));
+            }
             peer_vote = self.send_snapshot_step(&step).await?;
+            self.with_link(|link| link.forget_entries());
             check_vote(&peer_vote, &vote)?;
             self.with_link(|link| match &step {
                 SnapshotStep::Chunk { bytes, .. } => link.snapshot_bytes += bytes.len() as u64,
@@ -285,21 +282,14 @@ impl PeerClient {
         &self,
         request: &InFlight,
         body: Bytes,
-    ) -> Result<StreamAppendResult<TypeConfig>> {
-        let InFlight { prev_log_id, last_log_id, .. } = *request;
-        let response = read_checked_response(&mut self.check_response(body)?, &request.vote)?;
-        if matches!(response, AppendEntriesResponse::Conflict) && prev_log_id.is_none() {
-            bail!("a conflict without an entry");
-        }
-        if matches!(response, AppendEntriesResponse::Success) {
+    ) -> Result<AppendResult<TypeConfig>> {
+        let result = request.read_result(&mut self.check_response(body)?)?;
+        if result.is_ok() {
             // Entries that are not committed may be removed later.
-            let hard_state = HardState {
-                vote: Some(request.vote),
-                committed_id: last_log_id.min(request.leader_commit),
-            };
-            self.record_hard_state(hard_state);
+            let committed_id = request.last_log_id.min(request.leader_commit);
+            self.record_hard_state(HardState { vote: Some(request.vote), committed_id });
         }
-        Ok(response.into_stream_result(prev_log_id, last_log_id))
+        Ok(result)
     }
 }
 
@@ -342,6 +332,20 @@ impl InFlight {
             entries,
         }
     }
+
+    fn read_result(&self, input: &mut ByteReader) -> Result<AppendResult<TypeConfig>> {
+        Ok(match peer_messages::read_append_response(input)? {
+            AppendResponse::Success => Ok(self.last_log_id),
+            AppendResponse::Conflict => {
+                let log_id = self.prev_log_id.context("a conflict without an entry")?;
+                Err(AppendError::Conflict { log_id, hint: None })
+            }
+            AppendResponse::HigherVote(peer_vote) => {
+                check_vote(&peer_vote, &self.vote)?;
+                Err(AppendError::HigherVote(peer_vote))
+            }
+        })
+    }
 }
 
 impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'s, S> {
@@ -351,9 +355,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
     }
 
     /// [`Self::next_response`], or an error if the entries should be sent again on a new connection.
-    async fn next_response_unless_stalled(
-        &mut self,
-    ) -> Result<Option<StreamAppendResult<TypeConfig>>> {
+    async fn next_response_unless_stalled(&mut self) -> Result<Option<AppendResult<TypeConfig>>> {
         let mut timer = self.progress_timer.take().unwrap_or_else(|| {
             let mut timer = tokio::time::interval(PROGRESS_CHECK_INTERVAL);
             timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -393,7 +395,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
     }
 
     /// The next response; `None` when all requests have one and no more follow.
-    async fn next_response(&mut self) -> Result<Option<StreamAppendResult<TypeConfig>>> {
+    async fn next_response(&mut self) -> Result<Option<AppendResult<TypeConfig>>> {
         loop {
             let Some(oldest_request) = self.in_flight.front() else {
                 // A stream must not be polled after its end.
@@ -421,8 +423,6 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
     }
 
     async fn send_request(&mut self, request: &AppendEntriesRequest<TypeConfig>) -> Result<()> {
-        // A partial request makes the connection unusable, so it is dropped with a caller that is dropped
-        // while it sends.
         let is_new_connection = self.client.connection.is_none();
         let mut connection = self.client.connect().await?;
         let client = &*self.client;
@@ -434,17 +434,20 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
         if let Some(entries) = in_flight.entries {
             client.with_link(|link| link.await_entries(entries, Instant::now()));
         }
-        let correlation = connection.send_request(peer_messages::APPEND, |out| {
-            client.write_header(out);
-            peer_messages::write_append_request(out, request);
-        });
-        in_flight.correlation_id = correlation.await?;
+        // An earlier stream may have ended while it was sending.
+        connection.finish_request().await?;
+        let version = peer_messages::request_version(peer_messages::APPEND);
+        in_flight.correlation_id =
+            connection.begin_request(peer_messages::APPEND, version, |out| {
+                client.write_header(out);
+                peer_messages::write_append_request(out, request);
+            })?;
         self.client.connection = Some(connection);
         self.in_flight.push_back(in_flight);
         Ok(())
     }
 
-    fn handle_response(&mut self, body: Bytes) -> Result<StreamAppendResult<TypeConfig>> {
+    fn handle_response(&mut self, body: Bytes) -> Result<AppendResult<TypeConfig>> {
         let request = self.in_flight.pop_front().context("not asked")?;
         let next_entries = self.in_flight.iter().find_map(|request| request.entries);
         self.client.with_link(|link| {
@@ -466,7 +469,6 @@ mod tests {
 
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
-    use tokio::time::timeout;
 
     use super::*;
     use crate::ids::{Endpoint, Uuid};
@@ -497,7 +499,7 @@ mod tests {
     }
 
     /// One heartbeat as openraft sends it.
-    async fn send_heartbeat(client: &mut PeerClient) -> StreamAppendResult<TypeConfig> {
+    async fn send_heartbeat(client: &mut PeerClient) -> AppendResult<TypeConfig> {
         let request = empty_request();
         let time_limit = Duration::from_secs(60);
         let responses =
@@ -514,11 +516,7 @@ mod tests {
         Some(i32::from_be_bytes(frame[4..8].try_into().unwrap()))
     }
 
-    async fn send_response(
-        stream: &mut TcpStream,
-        correlation: i32,
-        response: AppendEntriesResponse<TypeConfig>,
-    ) {
+    async fn send_response(stream: &mut TcpStream, correlation: i32, response: AppendResponse) {
         let body = peer_messages::encode_response(PeerStatus::Accepted, PEER, |out| {
             peer_messages::write_append_response(out, &response)
         });
@@ -532,18 +530,18 @@ mod tests {
     async fn late_response_counts_and_responses_to_its_copies_are_skipped() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = client_for_port(listener.local_addr().unwrap().port()).await;
-        let rejection = || AppendEntriesResponse::HigherVote(Vote::new(2, PEER.node_id));
+        let rejection = || AppendResponse::HigherVote(Vote::new(2, PEER.node_id));
         // The peer responds only after two copies, and rejects those.
         let peer = async {
             let (mut stream, _) = listener.accept().await.unwrap();
             for _ in 0..3 {
                 read_correlation_id(&mut stream).await.unwrap();
             }
-            send_response(&mut stream, 1, AppendEntriesResponse::Success).await;
+            send_response(&mut stream, 1, AppendResponse::Success).await;
             send_response(&mut stream, 2, rejection()).await;
             send_response(&mut stream, 3, rejection()).await;
             while let Some(correlation) = read_correlation_id(&mut stream).await {
-                send_response(&mut stream, correlation, AppendEntriesResponse::Success).await;
+                send_response(&mut stream, correlation, AppendResponse::Success).await;
             }
         };
         let leader =
@@ -563,7 +561,7 @@ mod tests {
             let silent_stream = listener.accept().await.unwrap();
             let (mut stream, _) = listener.accept().await.unwrap();
             let correlation = read_correlation_id(&mut stream).await.unwrap();
-            send_response(&mut stream, correlation, AppendEntriesResponse::Success).await;
+            send_response(&mut stream, correlation, AppendResponse::Success).await;
             (silent_stream, stream)
         };
         let (response, _streams) = tokio::join!(send_heartbeat(&mut client), peer);
@@ -588,7 +586,7 @@ mod tests {
         let peer = async {
             let (mut stream, _) = listener.accept().await.unwrap();
             let correlation = read_correlation_id(&mut stream).await.unwrap();
-            send_response(&mut stream, correlation, AppendEntriesResponse::Success).await;
+            send_response(&mut stream, correlation, AppendResponse::Success).await;
             std::future::pending().await
         };
         let response = tokio::select! {

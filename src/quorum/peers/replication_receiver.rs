@@ -12,18 +12,20 @@ use anyhow::{Context, Result, ensure};
 use futures::future::{Either, select};
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use tokio::sync::{Mutex, RwLock};
 
 use crate::environment::spawn_blocking;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::divergence::{Divergence, OtherLog};
-use crate::quorum::encoding::peer_messages::SnapshotStep;
+use crate::quorum::encoding::peer_messages::{AppendResponse, SnapshotStep};
+use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::{LogId, TypeConfig, Vote};
 use crate::quorum::snapshot::{IncomingSnapshot, RaftSnapshot};
 
 pub(crate) struct ReplicationReceiver {
     raft: Raft<TypeConfig, StateMachine>,
+    log: RaftLog,
     /// Appends share this lock; a snapshot holds it alone until raft has accepted it.
     append_lock: RwLock<()>,
     /// Where snapshots are received.
@@ -38,6 +40,7 @@ pub(crate) struct ReplicationReceiver {
 impl ReplicationReceiver {
     pub(crate) fn new(
         raft: Raft<TypeConfig, StateMachine>,
+        log: RaftLog,
         snapshot_directory: PathBuf,
         divergence: Divergence,
     ) -> Self {
@@ -46,6 +49,7 @@ impl ReplicationReceiver {
         let transfer_count = AtomicU64::new(0);
         Self {
             raft,
+            log,
             append_lock,
             snapshot_directory,
             incoming_snapshot,
@@ -124,9 +128,23 @@ impl ReplicationReceiver {
     pub(crate) async fn append_entries(
         &self,
         request: AppendEntriesRequest<TypeConfig>,
-    ) -> Result<AppendEntriesResponse<TypeConfig>> {
+    ) -> Result<AppendResponse> {
         let _guard = self.append_lock.read().await;
-        self.raft.append_entries(request).await.context("raft has stopped")
+        self.append_and_sync(request).await
+    }
+
+    /// openraft acknowledges a heartbeat before earlier entries are on the disk. Leaders of all releases would take a slow disk for a
+    /// link that loses entries (`link_progress.rs`), so the response waits for them.
+    async fn append_and_sync(
+        &self,
+        request: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendResponse> {
+        let is_heartbeat = request.entries.is_empty();
+        let result = self.raft.append_entries(request).await.context("raft has stopped")?;
+        if is_heartbeat && result.is_ok() {
+            self.log.wait_for_appends().await;
+        }
+        Ok(result.into())
     }
 
     /// Installs a snapshot and returns the newest vote.
@@ -138,8 +156,8 @@ impl ReplicationReceiver {
         let last_id = snapshot.meta.last_log_id;
         // If the log has all its entries, they only need to be applied.
         match self.append_heartbeat(vote, last_id).await? {
-            AppendEntriesResponse::Conflict => {}
-            AppendEntriesResponse::HigherVote(higher_vote) => return Ok(higher_vote),
+            AppendResponse::Conflict => {}
+            AppendResponse::HigherVote(higher_vote) => return Ok(higher_vote),
             _ => return Ok(vote),
         }
         // An append may still be in progress although its connection closed.
@@ -165,25 +183,20 @@ impl ReplicationReceiver {
         }
     }
 
-    /// Waits until raft has finished all earlier operations, because only then it responds to an append, even
-    /// to an empty one.
+    /// Waits until raft has handled all earlier requests, and their entries are on the disk.
     async fn wait_for_raft(&self, vote: Vote) -> Result<()> {
         self.append_heartbeat(vote, None).await.map(drop)
     }
 
     /// Appends no entries, but reports that all up to this one is committed.
-    async fn append_heartbeat(
-        &self,
-        vote: Vote,
-        last_id: Option<LogId>,
-    ) -> Result<AppendEntriesResponse<TypeConfig>> {
+    async fn append_heartbeat(&self, vote: Vote, last_id: Option<LogId>) -> Result<AppendResponse> {
         let request = AppendEntriesRequest {
             vote,
             prev_log_id: last_id,
             entries: Vec::new(),
             leader_commit: last_id,
         };
-        self.raft.append_entries(request).await.context("raft has stopped")
+        self.append_and_sync(request).await
     }
 }
 
@@ -245,6 +258,7 @@ mod tests {
         let raft = raft_environment.start_raft().await.unwrap();
         let log_receiver = ReplicationReceiver::new(
             raft.clone(),
+            raft_environment.store.log.clone(),
             local_dir.path().to_owned(),
             Divergence::default(),
         );

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt, TryStreamExt};
-use openraft::storage::Snapshot;
+use openraft::type_config::alias::SnapshotOf;
 
 use super::raft_state_file::{RAFT_STATE_BYTES_MAX, RaftStateFile, SnapshotSummary};
 use crate::environment::spawn_blocking;
@@ -19,10 +19,10 @@ use crate::files::TEMP_SUFFIX;
 use crate::quorum::divergence::{LogOutline, LogPosition};
 use crate::quorum::encoding::peer_messages::SnapshotStep;
 use crate::quorum::fs_util::{file_crc, read_whole_file};
-use crate::quorum::openraft_types::{CommittedLeaderId, Member, SnapshotMeta, Vote};
+use crate::quorum::openraft_types::{SnapshotMeta, TypeConfig, Vote};
 
 /// A snapshot with its metadata for openraft.
-pub(crate) type RaftSnapshot = Snapshot<CommittedLeaderId, u64, Member, SnapshotFiles>;
+pub(crate) type RaftSnapshot = SnapshotOf<TypeConfig, SnapshotFiles>;
 
 /// Number of bytes in one step.
 const CHUNK_BYTES: usize = CHUNK_BYTES_MAX;
@@ -238,7 +238,7 @@ impl IncomingSnapshot {
         let Self { meta, files, .. } = self;
         let received_files = files.clone();
         spawn_blocking(move || received_files.verify()).await??;
-        Ok(Snapshot { meta, snapshot: files })
+        Ok(RaftSnapshot { meta, snapshot: files })
     }
 }
 

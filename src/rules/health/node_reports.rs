@@ -19,6 +19,9 @@ pub(crate) struct NodeReport {
     /// Whether it has answered the Fetch of a registered broker since its last report. Brokers send those to a follower while they look for the leader.
     #[serde(default)]
     pub(crate) has_answered_fetch: bool,
+    /// These brokers. Releases before 0.4.0 send none.
+    #[serde(default)]
+    pub(crate) searching_brokers: Vec<i32>,
     /// The brokers that fetch from it with the id of another cluster, with that id. They may never find the leader.
     #[serde(default)]
     pub(crate) foreign_brokers: Vec<(i32, String)>,

@@ -3,7 +3,7 @@
 use super::waiting::wait_for_line;
 use super::*;
 
-const RESIGNATION: &str = "resigned leadership of epoch";
+const RESIGNATION: &str = "this node resigns from epoch";
 
 #[test]
 fn shutdown_transfers_leadership_without_loss() {

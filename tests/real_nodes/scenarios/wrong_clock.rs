@@ -38,13 +38,8 @@ fn wrong_clock_is_reported_and_corrected_by_the_other_voters() {
         let step = cluster.begin(ClockStep { ms: YEAR_MS }.at(node(wrong)));
         cluster.start_nodes(&[wrong]).await;
         // It can be elected, and has corrected its time by then.
-        let (quorum, successors) = (cluster.quorum(leader), [BrokerId(wrong.id())]);
-        let transfer = async || {
-            while !quorum.resign_in_favour_of(&successors, "the scenario asks for it").await {
-                sleep_ms(10).await;
-            }
-        };
-        within_ms(200, run_on_host(leader, transfer)).await;
+        sleep_ms(500).await;
+        on_host(leader, || cluster.quorum(leader).resign_for_brokers(&[BrokerId(wrong.id())]));
         let (leader, _) = within_ms(100, cluster.wait_for_leader_after(epoch)).await;
         assert_eq!(leader, wrong);
         assert!(clock_error_ms(cluster, wrong) < 10);

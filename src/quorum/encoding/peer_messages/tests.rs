@@ -57,7 +57,7 @@ fn request_encoding_is_stable() {
         &format!("{VOTE_HEX}{ID_HEX}00{entries}"),
     );
     let mut request = VoteRequest::new(vote, Some(log_id(6, 8)));
-    request.leadership_transfer = true;
+    request.leadership_transfer_from = Some(request.vote);
     assert_stable_encoding(
         request,
         write_vote_request,
@@ -115,15 +115,15 @@ fn snapshot_step_encoding_is_stable() {
 #[test]
 fn response_encoding_is_stable() {
     let vote = Vote::new_committed(7, 3);
-    let higher_vote = AppendEntriesResponse::HigherVote(vote);
+    let higher_vote = AppendResponse::HigherVote(vote);
     assert_stable_encoding(
-        AppendEntriesResponse::Success,
+        AppendResponse::Success,
         write_append_response,
         read_append_response,
         "00",
     );
     assert_stable_encoding(
-        AppendEntriesResponse::Conflict,
+        AppendResponse::Conflict,
         write_append_response,
         read_append_response,
         "01",

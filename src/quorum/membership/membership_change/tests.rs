@@ -18,7 +18,7 @@ async fn leave_removal_unfinished(
         tasks.iter().for_each(|task| task.abort());
     }
     let quorum = nodes.quorum(leader);
-    let (raft, latencies) = (&quorum.0.raft, quorum.0.quorum_check.latencies.clone());
+    let (raft, latencies) = (&quorum.0.raft, quorum.0.latencies.clone());
     let changes =
         MembershipChanges::new(raft.clone(), PeerLinks::default(), latencies, Duration::ZERO);
     let members = changes.committed_membership().unwrap();

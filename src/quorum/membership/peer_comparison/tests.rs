@@ -16,7 +16,7 @@ use crate::time_and_random::SystemClock;
 const YEAR_MS: i64 = 365 * 86_400_000;
 
 fn identities(node: &Quorum) -> PeerIdentities {
-    node.0.quorum_check.latencies.identities.clone()
+    node.0.latencies.identities.clone()
 }
 
 fn findings(node: &Quorum) -> Vec<String> {

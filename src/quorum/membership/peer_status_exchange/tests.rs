@@ -10,7 +10,7 @@ fn starting_node_waits_for_slow_answers_before_it_votes() {
         nodes.delay_packets(2, answer_delay);
         nodes.start(2).await;
         nodes.start(1).await;
-        let identities = nodes.quorum(1).0.quorum_check.latencies.identities.clone();
+        let identities = nodes.quorum(1).0.latencies.identities.clone();
         assert!(identities.hard_states().is_check_pending());
         wait_until("the check has ended", || !identities.hard_states().is_check_pending()).await;
         assert!(identities.round_trips()[&2] >= answer_delay);
