@@ -3,7 +3,8 @@
 //! (`ClusterControlManager.unregisterController`, 4.4.0).
 //!
 //! A running controller notices and registers again. So an operator first removes the voter, then stops the
-//! controller, and then unregisters it.
+//! controller, and then unregisters it. A voter can be unregistered, as in Kafka 4.4. That lets no upgrade pass it,
+//! because UpdateFeatures refuses every change while a voter has no registration.
 
 use kafka_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use kafka_protocol::protocol::buf::{ByteBuf, ByteBufMut};

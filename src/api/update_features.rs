@@ -167,8 +167,7 @@ fn check_all_nodes_support(
     let can_register =
         ctx.image.features().level(METADATA_VERSION) >= gate::CONTROLLER_REGISTRATION;
     if can_register {
-        let is_checked =
-            |id| id != node && !(name == METADATA_VERSION && is_removed_controller(ctx, id));
+        let is_checked = |id| id != node && !is_removed_controller(ctx, id);
         for controller in ctx.image.controllers().filter(|controller| is_checked(controller.id)) {
             let node_name = format_args!("Controller {}", controller.id.0);
             check_support(node_name, controller.supports(name), level)?;
@@ -185,8 +184,8 @@ fn check_all_nodes_support(
 }
 
 /// Whether this registered controller is neither a voter nor an observer any more, but cannot be unregistered
-/// yet. Kafka still checks its features: then a removed controller with old software would block the very
-/// level that introduces UnregisterController records.
+/// yet. Kafka still checks its features: then a removed controller with old software would block every newer
+/// feature, and the very level that introduces UnregisterController records.
 fn is_removed_controller(ctx: &DecisionContext<'_>, controller: BrokerId) -> bool {
     let supports_unregistration =
         ctx.image.features().level(METADATA_VERSION) >= gate::CONTROLLER_UNREGISTRATION;
@@ -494,6 +493,28 @@ mod tests {
             &repeated_upgrade,
             &[&error_text("Controller 3009 only supports versions 7-30")],
         );
+    }
+
+    #[test]
+    fn removed_controller_blocks_no_feature_before_it_can_be_unregistered() {
+        let registered = [(3001, 33), (3002, 33), (3009, 21)];
+        let mut fixture = cluster_with_voters(21, &registered);
+        let upgrade = [("group.version", 1, UPGRADE), (METADATA_VERSION, 30, UPGRADE)];
+        let error = "Invalid update version 1 for feature group.version. Controller 3001 does not \
+                     support this feature.";
+        assert_update(&mut fixture, &upgrade, &[error]);
+        fixture.quorum.voters = Arc::new(fixture.quorum.voters[..1].to_vec());
+        assert_update(&mut fixture, &upgrade, &["group.version=1", "metadata.version=30"]);
+    }
+
+    #[test]
+    fn voter_blocks_upgrades_after_it_was_unregistered() {
+        let mut fixture = cluster_with_voters(33, &[(3001, 33), (3002, 33)]);
+        let request = crate::api::UnregisterControllerRequest { controller_id: BrokerId(3002) };
+        assert_eq!(fixture.send_request(&request, 0).error_code, 0);
+        let error = "Invalid update version 33 for feature metadata.version. controller 3002 has not \
+                     registered, and may not support this feature";
+        assert_update(&mut fixture, &[(METADATA_VERSION, 33, UPGRADE)], &[error]);
     }
 
     #[test]

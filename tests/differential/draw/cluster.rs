@@ -6,6 +6,7 @@ use kafka_protocol::messages::{
     TopicName, controller_registration_request as registered, describe_quorum_request as described,
 };
 use yakt::api::UnregisterControllerRequest;
+use yakt::features::{FEATURES, METADATA_VERSION, gate};
 use yakt::ids::METADATA_TOPIC;
 
 use super::{Generator, str_bytes};
@@ -65,9 +66,19 @@ fn controller_registration(generator: &mut Generator<'_>) -> ControllerRegistrat
         .with_name(str_bytes("metadata.version"))
         .with_min_supported_version(7)
         .with_max_supported_version(33);
+    // Before a controller can be unregistered, only Kafka lets one that is no voter block a feature.
+    let level = generator.image.features().level(METADATA_VERSION);
+    let other_features = FEATURES.iter().filter(|feature| feature.name != METADATA_VERSION);
+    let other_features =
+        other_features.filter(|_| level < gate::CONTROLLER_UNREGISTRATION).map(|feature| {
+            registered::Feature::default()
+                .with_name(str_bytes(feature.name))
+                .with_min_supported_version(feature.min)
+                .with_max_supported_version(feature.max)
+        });
     ControllerRegistrationRequest::default()
         .with_controller_id(3001)
         .with_incarnation_id(generator.random_uuid())
         .with_listeners(vec![listener])
-        .with_features(vec![feature])
+        .with_features([feature].into_iter().chain(other_features).collect())
 }
