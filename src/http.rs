@@ -534,8 +534,12 @@ impl HttpServer {
 /// Binds the ports of all HTTP listeners. An error names the port that is not available.
 pub async fn bind(settings: &Settings) -> anyhow::Result<Vec<BoundPort>> {
     let mut ports = Vec::new();
-    for listener in settings.all_http_listeners() {
-        ports.push(BoundPort::take(listener.to_string(), &listener.host, listener.port).await?);
+    for (index, listener) in settings.all_http_listeners().enumerate() {
+        let is_for_metrics = index >= settings.yakt_http_listeners.len();
+        let key =
+            if is_for_metrics { "yakt.http.metrics.listeners" } else { "yakt.http.listeners" };
+        let port = BoundPort::take(listener.to_string(), &listener.host, listener.port).await;
+        ports.push(port.context(key)?);
     }
     Ok(ports)
 }

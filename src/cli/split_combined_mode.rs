@@ -11,8 +11,8 @@ use clap::Args;
 use crate::files::read_small_file;
 use crate::format::meta_properties::MetaProperties;
 use crate::settings::split_combined_mode;
-use crate::settings::split_combined_mode::{NewNodeId, SplitConfig};
-use crate::text_escaping::quote_shell_argument;
+use crate::settings::split_combined_mode::{FirstStart, NewNodeId, SplitConfig};
+use crate::text_escaping::{escape_line, quote_shell_argument};
 
 #[derive(Debug, Args)]
 pub(super) struct SplitArgs {
@@ -30,14 +30,14 @@ pub(super) fn run_split(args: &SplitArgs) -> anyhow::Result<String> {
     let file = &args.file;
     let text = read_small_file(file).with_context(|| format!("cannot read {}", file.display()))?;
     let split_configs = |new_id| {
-        let configs = split_combined_mode::split(&text, new_id);
+        let configs = split_combined_mode::split_with_first_start(&text, new_id);
         configs.with_context(|| format!("cannot split {}", file.display()))
     };
-    let mut configs = split_configs(NewNodeId::Broker(args.broker_id))?;
+    let (mut configs, first_start) = split_configs(NewNodeId::Broker(args.broker_id))?;
     let data = find_formatted_directory(&configs)?;
     let keeps_data = data.is_some() && args.broker_id.is_none();
     if keeps_data {
-        configs = split_configs(NewNodeId::Controller)?;
+        configs = split_configs(NewNodeId::Controller)?.0;
     }
     let controller = path_for_role(file, "controller");
     let broker = path_for_role(file, "broker");
@@ -65,14 +65,29 @@ pub(super) fn run_split(args: &SplitArgs) -> anyhow::Result<String> {
                     meta.cluster_id,
                 )
             });
-            format!(
-                "{summary}\x20 yakt run {controller}\n\
-                 \x20 kafka-storage.sh format -t ID -c {broker} --no-initial-controllers    (yakt run prints the ID)\n\
-                 \x20 kafka-server-start.sh {broker}{}",
-                warning.unwrap_or_default()
-            )
+            let instructions = new_cluster_instructions(&first_start, &controller, &broker);
+            summary + &instructions + &warning.unwrap_or_default()
         }
     })
+}
+
+/// How a server begins a new cluster. Each line can be given to a shell.
+fn new_cluster_instructions(first_start: &FirstStart, controller: &str, broker: &str) -> String {
+    let format = format!("yakt format -t \"$CLUSTER_ID\" -c {controller} --standalone");
+    let format = match first_start {
+        FirstStart::Run => String::new(),
+        FirstStart::Standalone => format!("  {format}\n"),
+        FirstStart::Join(address) => {
+            format!("  # Only if this is the server at {}: {format}\n", escape_line(address))
+        }
+    };
+    format!(
+        "  CLUSTER_ID=${{CLUSTER_ID:-$(yakt random-uuid)}}    # all servers of the cluster need the same one\n\
+         {format}\
+         \x20 kafka-storage.sh format -t \"$CLUSTER_ID\" -c {broker} --no-initial-controllers\n\
+         \x20 yakt run {controller} --cluster-id \"$CLUSTER_ID\" &\n\
+         \x20 kafka-server-start.sh -daemon {broker}"
+    )
 }
 
 /// How a combined server continues with its data.
@@ -86,8 +101,8 @@ fn migration_instructions(
     let cluster_id = quote_shell_argument(&meta.cluster_id);
     let take_over = if configs.controllers.contains(',') {
         format!(
-            "\x20 yakt take-over -c {controller} --follow {}    (on one server; it says which ones to stop)\n\
-             \x20 yakt run {controller} --cluster-id {cluster_id}    (on that server first)\n",
+            "\x20 yakt take-over -c {controller} --follow {}    # on one server; it says which ones to stop\n\
+             \x20 yakt run {controller} --cluster-id {cluster_id}    # on that server first\n",
             quote_shell_argument(&configs.controllers)
         )
     } else {
@@ -99,7 +114,7 @@ fn migration_instructions(
     };
     format!(
         "{take_over}\
-         \x20 yakt broker-only -c {broker}    (shows what changes in {directory}; with --yes it does so)\n\
+         \x20 yakt broker-only -c {broker}    # shows what changes in {directory}; with --yes it does so\n\
          \x20 kafka-server-start.sh {broker}\n\
          The broker keeps its id and the data of cluster {cluster_id}."
     )

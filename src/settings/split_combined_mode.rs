@@ -2,13 +2,15 @@
 //! one for a broker on the same machine. Keys that both need stay in both, including comments.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 
-use super::listeners::{join, parse_names, parse_voters};
+use super::listeners::{join, parse_listeners, parse_names, parse_servers, parse_voters};
 use super::properties::{bytes, escape, letters, lines};
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, Endpoint};
+use crate::sockets::LOCALHOST;
 use crate::text_normalization::list;
 
 /// The default difference between the id of the broker and that of the controller. It keeps the ids unique if
@@ -18,6 +20,11 @@ const BROKER_ID_OFFSET: i32 = 100;
 const CONTROLLER_ID_OFFSET: i32 = 1_000;
 /// Kafka's default of `log.dir`.
 const LOG_DIR: &str = "/tmp/kafka-logs";
+/// Controllers that share a host cannot all have the default HTTP port. Each gets this one plus the last digits of its id.
+const SHARED_HOST_HTTP_PORT: i32 = 15_000;
+const SHARED_HOST_HTTP_PORT_COUNT: i32 = 1_000;
+const AUTO_JOIN: &str = "controller.quorum.auto.join.enable";
+const HTTP_LISTENERS: &str = "yakt.http.listeners";
 /// Keys of brokers only.
 const BROKER_ONLY_KEYS: [&str; 3] =
     ["inter.broker.listener.name", "security.inter.broker.protocol", "early.start.listeners"];
@@ -50,11 +57,30 @@ pub struct SplitConfig {
     pub controllers: String,
 }
 
+/// How the controller becomes a voter of a new cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum FirstStart {
+    /// `yakt run` needs no other step: the file lists the voters, or names no other controller.
+    Run,
+    /// The quorum begins with this controller, which is the first bootstrap server.
+    Standalone,
+    /// The quorum begins with the controller at this address. The file does not show that this is the same one.
+    Join(String),
+}
+
 /// Changed keys with their new value; `None` removes the key.
 type KeyReplacements = BTreeMap<&'static str, Option<String>>;
 
 /// Splits the contents of a file.
 pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
+    Ok(split_with_first_start(text, new_id)?.0)
+}
+
+/// The same, with the way in which a new cluster would start.
+pub(crate) fn split_with_first_start(
+    text: &[u8],
+    new_id: NewNodeId,
+) -> anyhow::Result<(SplitConfig, FirstStart)> {
     let text = letters(text)?;
     let properties: BTreeMap<String, String> =
         lines(&text)?.into_iter().filter_map(|line| line.entry).collect();
@@ -97,6 +123,11 @@ pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
     let metadata_dir = metadata.trim().trim_end_matches('/');
     let controllers_dir = format!("{metadata_dir}-controller");
 
+    let own_listeners = [&controller_listeners, &advertised_listeners.0].into_iter().flatten();
+    let own_endpoints: Vec<Endpoint> = own_listeners
+        .flat_map(|listeners| parse_listeners(listeners).unwrap_or_default())
+        .collect();
+
     let id = |id: i32| Some(id.to_string());
     let mut controller_changes = KeyReplacements::from([
         ("process.roles", Some("controller".to_owned())),
@@ -116,6 +147,22 @@ pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
         !servers.is_empty(),
         "it has neither controller.quorum.voters nor controller.quorum.bootstrap.servers"
     );
+    let quorum_addresses = match voters.as_slice() {
+        // An address that is invalid, or comes from a config provider, counts as that of another host.
+        [] => parse_servers(&servers).unwrap_or_else(|_| vec![(servers.clone(), 0)]),
+        voters => voters.iter().map(|(_, host, port)| (host.clone(), *port)).collect(),
+    };
+    if get(HTTP_LISTENERS).is_none() && is_host_shared(&quorum_addresses, &own_endpoints) {
+        let port = SHARED_HOST_HTTP_PORT + controller_id.rem_euclid(SHARED_HOST_HTTP_PORT_COUNT);
+        controller_changes.insert(HTTP_LISTENERS, Some(format!("http://127.0.0.1:{port}")));
+    }
+    let first_start = match voters.as_slice() {
+        [] => first_start_without_voters(&quorum_addresses, &own_endpoints),
+        _ => FirstStart::Run,
+    };
+    if first_start != FirstStart::Run {
+        controller_changes.insert(AUTO_JOIN, Some("true".to_owned()));
+    }
     if new_id == NewNodeId::Controller {
         // The other servers are split in the same way.
         let voter = |(id, host, port): &(BrokerId, String, u16)| {
@@ -124,7 +171,7 @@ pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
         let voters = voters.iter().map(voter).collect::<anyhow::Result<Vec<_>>>()?;
         let (key, value) = match voters.as_slice() {
             // Without a list of voters, a node asks the others to add it.
-            [] => ("controller.quorum.auto.join.enable", "true".to_owned()),
+            [] => (AUTO_JOIN, "true".to_owned()),
             voters => ("controller.quorum.voters", voters.join(",")),
         };
         controller_changes.insert(key, Some(value));
@@ -136,9 +183,10 @@ pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
         ("listeners", broker_listeners),
         ("advertised.listeners", advertised_listeners.1),
         ("controller.quorum.voters", None),
+        (AUTO_JOIN, None),
         ("controller.quorum.bootstrap.servers", Some(servers.clone())),
     ]);
-    Ok(SplitConfig {
+    let configs = SplitConfig {
         controller: apply_changes(&text, &controller_changes)?,
         controller_id,
         broker: apply_changes(&text, &broker_changes)?,
@@ -146,6 +194,39 @@ pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
         log_dirs: log_dirs.split(',').map(|directory| PathBuf::from(directory.trim())).collect(),
         metadata_dir: PathBuf::from(metadata_dir),
         controllers: servers,
+    };
+    Ok((configs, first_start))
+}
+
+/// The first start of a controller with these bootstrap servers and listeners.
+fn first_start_without_voters(servers: &[(String, u16)], own: &[Endpoint]) -> FirstStart {
+    let is_own = |(host, port): &(String, u16)| {
+        own.iter().any(|it| it.port == *port && (it.host == *host || is_wildcard_for(it, host)))
+    };
+    match servers {
+        [only] if is_own(only) => FirstStart::Run,
+        [first, ..] if is_own(first) => FirstStart::Standalone,
+        [(host, port), ..] => FirstStart::Join(join(host, *port)),
+        [] => FirstStart::Run,
+    }
+}
+
+/// Whether this host is certainly an address of this listener, although the listener names another one.
+fn is_wildcard_for(listener: &Endpoint, host: &str) -> bool {
+    let is_localhost = |host: &str| [LOCALHOST, "127.0.0.1"].contains(&host);
+    is_localhost(host) && (listener.is_wildcard() || is_localhost(&listener.host))
+}
+
+/// Whether the addresses of the quorum and the listeners of one controller show that several controllers are on one host.
+fn is_host_shared(addresses: &[(String, u16)], own: &[Endpoint]) -> bool {
+    let is_loopback =
+        |host: &str| host == LOCALHOST || host.parse().is_ok_and(|it: IpAddr| it.is_loopback());
+    let is_same =
+        |left: &str, right: &str| left == right || is_loopback(left) && is_loopback(right);
+    addresses.iter().enumerate().any(|(index, (host, port))| {
+        let is_own_host = is_loopback(host) || own.iter().any(|it| it.host == *host);
+        addresses[..index].iter().any(|(other, _)| is_same(host, other))
+            || is_own_host && own.iter().all(|it| it.port != *port)
     })
 }
 
@@ -296,6 +377,41 @@ num.partitions=3";
         let controller = bytes_to_text(&configs.controller);
         assert!(controller.contains("quorum.voters=1001@a:9093,1002@b:9093\n"), "{controller}");
         assert_eq!(configs.controllers, "a:9093,b:9093");
+    }
+
+    #[test]
+    fn quorum_decides_the_first_start_and_the_http_port() {
+        use FirstStart::{Join, Run, Standalone};
+        let join = |address: &str| Join(address.to_owned());
+        for (quorum, listener, first_start, has_port) in [
+            ("voters=1@a:1,2@b:1", ":1", Run, false),
+            ("voters=1@localhost:1,2@127.0.0.1:2", ":2", Run, true),
+            ("voters=1@127.0.0.51:1,2@127.0.0.52:1", "127.0.0.52:1", Run, true),
+            ("bootstrap.servers=localhost:1", ":1", Run, false),
+            ("bootstrap.servers=localhost:1", ":2", join("localhost:1"), true),
+            ("bootstrap.servers=a:1,a:2", "a:1", Standalone, true),
+            ("bootstrap.servers=a:1,b:1", "b:1", join("a:1"), false),
+            ("bootstrap.servers=a:1", ":1", join("a:1"), false),
+        ] {
+            let file = format!(
+                "process.roles=broker,controller\nnode.id=2\ncontroller.quorum.{quorum}\n\
+                 listeners=PLAINTEXT://:9092,C://{listener}\ncontroller.listener.names=C\n"
+            );
+            let (configs, actual) =
+                split_with_first_start(file.as_bytes(), NewNodeId::Broker(None)).expect(quorum);
+            let controller = bytes_to_text(&configs.controller);
+            assert_eq!(actual, first_start, "{file}");
+            assert_eq!(controller.contains("=http://127.0.0.1:15002\n"), has_port, "{file}");
+            assert_eq!(controller.contains(AUTO_JOIN), first_start != Run, "{file}");
+        }
+    }
+
+    #[test]
+    fn broker_does_not_get_the_key_that_kafka_allows_only_for_controllers() {
+        let file = format!("{COMBINED}\n{AUTO_JOIN}=true");
+        let configs = split(file.as_bytes(), NewNodeId::Broker(None)).expect("it can be split");
+        assert!(bytes_to_text(&configs.controller).contains(AUTO_JOIN));
+        assert!(!bytes_to_text(&configs.broker).contains(AUTO_JOIN));
     }
 
     #[test]

@@ -76,9 +76,14 @@ fn port_in_use_gives_one_line_error() {
     write_properties(directory.path(), "");
     let occupied_port = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = occupied_port.local_addr().expect("bound");
-    for (key, listener, quorum) in [
-        ("listeners", format!("CONTROLLER://{address}"), address.to_string()),
-        ("yakt.http.listeners", format!("http://{address}"), String::new()),
+    for (key, listener, quorum, prefix) in [
+        ("listeners", format!("CONTROLLER://{address}"), address.to_string(), ""),
+        (
+            "yakt.http.listeners",
+            format!("http://{address}"),
+            String::new(),
+            "yakt.http.listeners: ",
+        ),
     ] {
         assert_refused(
             directory.path(),
@@ -88,7 +93,7 @@ fn port_in_use_gives_one_line_error() {
                 &format!("--override={key}={listener}"),
                 &format!("--override=controller.quorum.bootstrap.servers={quorum}"),
             ],
-            &format!("cannot listen on {listener}: another process listens there"),
+            &format!("{prefix}cannot listen on {listener}: another process listens there"),
         );
     }
 }

@@ -125,7 +125,7 @@ fn printed_command_lines_are_quoted() {
     for (args, expected) in [
         (&["a $b.properties"][..], "yakt run 'a $b.properties'"),
         (&["run", "a $b.properties"], "`yakt split 'a $b.properties'`"),
-        (&["split", "a $b.properties"], "kafka-server-start.sh 'a $b-broker.properties'"),
+        (&["split", "a $b.properties"], "kafka-server-start.sh -daemon 'a $b-broker.properties'"),
     ] {
         let output = run_yakt(root, args);
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();

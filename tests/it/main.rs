@@ -40,6 +40,7 @@ mod secrets;
 mod secured_quorum;
 mod service_manager;
 mod sim;
+mod split;
 mod storage;
 mod story;
 mod strays;
