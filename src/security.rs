@@ -11,6 +11,7 @@ pub(crate) mod http_exchange;
 pub mod identity_provider;
 mod login_token;
 pub(crate) mod name_resolver;
+mod source_address;
 mod tcp_connect;
 mod tls_errors;
 
@@ -53,6 +54,8 @@ struct ConnectionSecurityInner {
     https_tls: Option<Tls>,
     /// The listener whose settings are used to connect to others, unless theirs are known.
     default_listener: String,
+    /// The host from which connections to others should come, if that matters.
+    own_host: Option<String>,
     channel_metrics: Arc<RaftChannelMetrics>,
     findings: NodeFindings,
     name_resolver: NameResolver,
@@ -108,7 +111,8 @@ impl ConnectionSecurity {
         let https = settings.yakt_http_tls.as_ref();
         let https = https
             .map(|keys| Tls::load(keys, TlsUse::of(keys, false)).context("yakt.http.listeners"));
-        Ok(Self::new(listeners, https.transpose()?, default_listener))
+        let own_host = source_address::own_host(settings);
+        Ok(Self::new(listeners, https.transpose()?, default_listener, own_host))
     }
 
     /// For a process that only connects to controllers, with the name and the keys of their listener.
@@ -119,18 +123,19 @@ impl ConnectionSecurity {
         let usage = TlsUse { dials: true, ..TlsUse::default() };
         let listeners =
             BTreeMap::from([(listener.clone(), ListenerSecurity::load(keys, |_| usage)?)]);
-        Ok(Self::new(listeners, None, listener))
+        Ok(Self::new(listeners, None, listener, None))
     }
 
     /// No listener has any security.
     pub fn none() -> Self {
-        Self::new(BTreeMap::new(), None, String::new())
+        Self::new(BTreeMap::new(), None, String::new(), None)
     }
 
     fn new(
         listeners: BTreeMap<String, ListenerSecurity>,
         https_tls: Option<Tls>,
         default_listener: String,
+        own_host: Option<String>,
     ) -> Self {
         let channel_metrics = Arc::default();
         let peer_keys = PeerKeyCache::default();
@@ -139,6 +144,7 @@ impl ConnectionSecurity {
             listeners,
             https_tls,
             default_listener,
+            own_host,
             channel_metrics,
             name_resolver: NameResolver::new(findings.clone()),
             findings,
@@ -159,6 +165,11 @@ impl ConnectionSecurity {
     /// Resolves the host names for all connections of this value.
     pub(crate) fn name_resolver(&self) -> &NameResolver {
         &self.0.name_resolver
+    }
+
+    /// The host from which connections to others should come, if they may identify this node by it.
+    pub(crate) fn own_host(&self) -> Option<&str> {
+        self.0.own_host.as_deref()
     }
 
     /// Whether a connection to others takes several round trips.
@@ -223,6 +234,7 @@ impl ConnectionSecurity {
         let stream = dial::connect_and_authenticate(
             &self.at(&endpoint.name),
             self.name_resolver(),
+            self.own_host(),
             endpoint,
             address,
             connect_timeout,

@@ -70,6 +70,14 @@ pub(crate) fn bind_socket(address: SocketAddr) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
+/// Connects a socket that is bound to one of several addresses of this host.
+pub(crate) async fn connect_bound_socket(
+    socket: TcpSocket,
+    peer: SocketAddr,
+) -> io::Result<TcpStream> {
+    socket.connect(peer).await
+}
+
 /// Sets the options of a connection with `set_options`, among which is this limit for data that is not acknowledged.
 pub(crate) fn configure_stream(
     stream: &TcpStream,

@@ -8,10 +8,11 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::{Bytes, BytesMut};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 use super::name_resolver::NameResolver;
+use super::source_address::reconnect_from_own_host;
 use super::tcp_connect::connect_to_host;
 use super::{ListenerSecurity, describe_tls_error};
 use crate::environment::TcpStream;
@@ -35,13 +36,18 @@ pub(crate) struct HandshakeTimeout;
 pub(super) async fn connect_and_authenticate(
     security: &ListenerSecurity,
     resolver: &NameResolver,
+    own_host: Option<&str>,
     endpoint: &Endpoint,
     address: Option<SocketAddr>,
     connect_timeout: Duration,
 ) -> Result<ConnectionStream> {
     let Endpoint { host, port, .. } = endpoint;
+    let started_at = Instant::now();
     let socket = connect_to_host(resolver, (host, *port), address, connect_timeout).await;
-    let socket = socket.with_context(|| format!("{} cannot be reached", join(host, *port)))?;
+    let mut socket = socket.with_context(|| format!("{} cannot be reached", join(host, *port)))?;
+    if let Some(own_host) = own_host {
+        socket = reconnect_from_own_host(socket, started_at.elapsed(), own_host, resolver).await;
+    }
     sockets::set_stream_options(&socket)?;
     if security.tls.is_none() && security.sasl.is_none() {
         return Ok(ConnectionStream::Plain(socket));

@@ -232,8 +232,9 @@ fn check_login(
     let principal = &session.identity().principal;
     let reason = format!(
         "it sends requests of a controller, but is not on the host of another voter, and its \
-         password for {principal} is not in the metadata log. Set it with kafka-configs, and add \
-         {principal} to super.users"
+         password for {principal} is not in the metadata log. If it is a voter, its connections must \
+         come from the address that the quorum has for it, without NAT. If the quorum has a leader, \
+         you can instead set the password with kafka-configs, and add {principal} to super.users"
     );
     rejection_logger.log_failed_authentication(session, &reason);
     Err(CloseReason::Peer)

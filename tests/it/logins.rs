@@ -103,6 +103,33 @@ fn controller_password_is_rotated_by_rolling_restart() {
     }
 }
 
+/// Connections to these addresses come from 127.0.0.1, unless their sockets are bound.
+#[test]
+fn scram_quorum_forms_and_repairs_itself_on_a_host_with_several_addresses() {
+    let quorum = Quorum::new();
+    let address = |id: usize| format!("127.0.0.5{id}:{}", quorum.ports[id - 1]);
+    let start = |id: usize| {
+        let lines = format!(
+            "{AUTHORIZER}node.id={id}\nlisteners=CONTROLLER://{}\ncontroller.quorum.voters=1@{},2@{},3@{}\n\
+             super.users=User:ctl\nlistener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\n\
+             sasl.mechanism.controller.protocol=SCRAM-SHA-512\nsasl.enabled.mechanisms=SCRAM-SHA-512\n\
+             listener.name.controller.scram-sha-512.sasl.jaas.config=\
+             org.apache.kafka.common.security.scram.ScramLoginModule required username=ctl password=secret;\n",
+            address(id),
+            address(1),
+            address(2),
+            address(3)
+        );
+        std::fs::create_dir(quorum.node_dir(id)).unwrap();
+        Node::spawn(Path::new(YAKT), &quorum.node_dir(id), "info", &lines)
+    };
+    let mut nodes: Vec<_> = (1..=3).map(start).collect();
+    nodes.iter().for_each(Node::wait_until_ready);
+    nodes.remove(2).stop();
+    std::fs::remove_dir_all(quorum.node_dir(3)).unwrap();
+    start(3).wait_until_ready();
+}
+
 /// Apache's controllers cannot log in to each other with SCRAM before they have a leader. A single one needs no login.
 #[test]
 fn migration_to_kafka_quorum_warns_about_scram() {

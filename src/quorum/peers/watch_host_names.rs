@@ -20,7 +20,8 @@ pub(crate) async fn watch_host_names(identities: PeerIdentities, settings: Arc<S
     }
 }
 
-/// The hosts of the other members, of the other configured voters, and of the bootstrap servers.
+/// The hosts of the other members, of the other configured voters, and of the bootstrap servers; also this node's own, if
+/// connections to these should come from it.
 fn peer_host_names(identities: &PeerIdentities, settings: &Settings) -> BTreeSet<String> {
     let security = identities.connection_security();
     let members = identities.other_members().into_iter().filter_map(|id| identities.member(id));
@@ -29,7 +30,10 @@ fn peer_host_names(identities: &PeerIdentities, settings: &Settings) -> BTreeSet
     let voters = settings.controller_quorum_voters.iter();
     let voter_hosts = voters.filter(|(id, ..)| *id != settings.node_id).map(|(_, host, _)| host);
     let server_hosts = settings.controller_quorum_bootstrap_servers.iter().map(|(host, _)| host);
-    member_hosts.chain(voter_hosts.chain(server_hosts).cloned()).collect()
+    let mut names: BTreeSet<_> =
+        member_hosts.chain(voter_hosts.chain(server_hosts).cloned()).collect();
+    names.extend(security.own_host().filter(|_| !names.is_empty()).map(str::to_owned));
+    names
 }
 
 #[cfg(test)]

@@ -185,8 +185,9 @@ impl ScramChallenge {
         };
         let text = format!(
             "User {user} has no SCRAM credential: its password is only in the sasl.jaas.config of \
-             controllers, and is valid only between them. Create one with kafka-configs --alter \
-             --entity-type users --entity-name {user} --add-config '{}=[password=...]'",
+             controllers, and is valid only between them. A controller knows no credential until a \
+             leader has reached it; the logs of the controllers say why none has. If the quorum has a \
+             leader, create one with kafka-configs --alter --entity-type users --entity-name {user} --add-config '{}=[password=...]'",
             mechanism.name()
         );
         LoginRejection::with_client_message(text.clone(), text)

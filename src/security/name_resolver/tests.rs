@@ -189,8 +189,5 @@ async fn crash_is_seen_without_dns_and_moved_host_is_found_without_periodic_refr
     update_silently(&lock(&test.resolver.0.hosts)[HOST], |state| state.lookup_started_at = None);
     connect().await.unwrap_err();
     test.answer(Ok("127.0.55.2")).await;
-    let environment::TcpStream::Real(stream) = connect().await.unwrap() else {
-        panic!("it is simulated")
-    };
-    assert_eq!(stream.peer_addr().unwrap().ip().to_string(), "127.0.55.2");
+    assert_eq!(connect().await.unwrap().peer_addr().unwrap().ip().to_string(), "127.0.55.2");
 }

@@ -38,6 +38,7 @@ pub struct SimulatedListener(SocketAddr);
 pub struct SimulatedStream {
     id: SocketId,
     local_address: SocketAddr,
+    peer: SocketAddr,
 }
 
 pub(crate) fn bind_socket(address: SocketAddr) -> io::Result<TcpSocket> {
@@ -45,6 +46,14 @@ pub(crate) fn bind_socket(address: SocketAddr) -> io::Result<TcpSocket> {
         Some(_) => Ok(TcpSocket::Simulated(address)),
         None => system::bind_socket(address).map(TcpSocket::Real),
     }
+}
+
+/// A simulated host has one address, and never needs this.
+pub(crate) async fn connect_bound_socket(
+    socket: system::TcpSocket,
+    peer: SocketAddr,
+) -> io::Result<TcpStream> {
+    system::connect_bound_socket(socket, peer).await.map(TcpStream::Real)
 }
 
 pub(crate) fn configure_stream(
@@ -96,7 +105,7 @@ impl TcpListener {
         let accept =
             poll_fn(|cx| world::with(|world| world.network.sockets.poll_accept(local_address, cx)));
         let (id, peer) = accept.await;
-        Ok((TcpStream::Simulated(SimulatedStream { id, local_address }), peer))
+        Ok((TcpStream::Simulated(SimulatedStream { id, local_address, peer }), peer))
     }
 }
 
@@ -106,13 +115,20 @@ impl TcpStream {
             return system::TcpStream::connect(address).await.map(Self::Real);
         };
         let (id, local_address) = tcp::connect(host, address).await?;
-        Ok(Self::Simulated(SimulatedStream { id, local_address }))
+        Ok(Self::Simulated(SimulatedStream { id, local_address, peer: address }))
     }
 
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         match self {
             Self::Real(stream) => stream.local_addr(),
             Self::Simulated(stream) => Ok(stream.local_address),
+        }
+    }
+
+    pub(crate) fn peer_addr(&self) -> io::Result<SocketAddr> {
+        match self {
+            Self::Real(stream) => stream.peer_addr(),
+            Self::Simulated(stream) => Ok(stream.peer),
         }
     }
 
