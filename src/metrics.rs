@@ -7,6 +7,7 @@ mod ended_processes;
 pub(crate) mod node_findings;
 pub(crate) mod observer_report;
 pub(crate) mod quorum_metrics;
+pub(crate) mod refusals;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -20,6 +21,7 @@ use broker_listeners::BrokerListeners;
 use ended_processes::EndedProcesses;
 use node_findings::NodeFindings;
 use quorum_metrics::QuorumMetrics;
+use refusals::{DeniedBrokers, RefusedTopics};
 
 /// APIs with numbers from 0 up to this one have their own metrics; all others share one entry.
 const API_KEY_MAX: usize = 127;
@@ -59,6 +61,12 @@ pub struct Metrics {
     pub(crate) observer: Mutex<observer_report::ObserverReport>,
     /// Which listeners of brokers accept connections.
     pub(crate) broker_listeners: BrokerListeners,
+    /// For how long the metadata of each broker has stood still, by its heartbeats.
+    pub(crate) metadata_standstill_ms: Mutex<BTreeMap<BrokerId, i64>>,
+    /// The brokers that the ACLs lock out.
+    pub(crate) denied_brokers: DeniedBrokers,
+    /// The internal topics that cannot be created.
+    pub(crate) refused_topics: RefusedTopics,
     /// The processes of brokers that have ended on a running host.
     pub(crate) ended_processes: EndedProcesses,
     /// Sync times and round trips.
@@ -181,6 +189,7 @@ impl Metrics {
         let mut heartbeats = self.lock_heartbeats();
         if heartbeats.len() > registered_count {
             heartbeats.retain(|broker, _| is_registered(*broker));
+            lock(&self.metadata_standstill_ms).retain(|broker, _| is_registered(*broker));
         }
     }
     /// The time of each broker's last heartbeat to this node.

@@ -16,6 +16,7 @@ pub(crate) mod disk_space;
 pub(crate) mod observer;
 mod watch_old_controllers;
 mod unreached_leader;
+mod voter_addresses;
 mod wait_for_broker_shutdown;
 mod quorum_adapters;
 mod controller_registration;
@@ -384,6 +385,8 @@ fn start_background_tasks(
     quorum.fault().spawn_vital("the certificate check", certificate_check);
     let broker_check = unreached_leader::resign_if_unreached(quorum.clone(), context.clone());
     quorum.fault().spawn_vital("the check that brokers reach the leader", broker_check);
+    let address_check = voter_addresses::check_voter_addresses(quorum.clone(), context.clone());
+    quorum.fault().spawn_vital("the check of the voters' addresses", address_check);
     let disk_check =
         disk_space::watch_disk_space(settings.metadata_log_dir.clone(), Arc::clone(metrics));
     quorum.fault().spawn_vital("the disk space check", disk_check);

@@ -225,6 +225,12 @@ impl Quorum {
         })
     }
 
+    /// Succeeds if this member answers at its address in the membership.
+    pub(crate) async fn check_address(&self, id: BrokerId) -> Result<()> {
+        let identities = &self.0.quorum_check.latencies.identities;
+        peers::connect::check_address(identities, openraft_types::raft_node_id(id)).await
+    }
+
     /// Publishes the leader of the controllers that the cluster was migrated to.
     pub fn show_successor(&self, successor: SuccessorQuorum) {
         self.0.publisher.edit_state(|published_state| published_state.successor = Some(successor));

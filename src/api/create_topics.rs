@@ -6,6 +6,7 @@
 //! topic, from v7 on also its id. If the caller may not create a topic, the response does not show whether
 //! the topic exists.
 
+mod refused_internal_topics;
 mod response_encoding;
 
 use std::cell::OnceCell;
@@ -19,6 +20,7 @@ use kafka_protocol::messages::create_topics_response::{
 };
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 
+pub(crate) use self::refused_internal_topics::refused_internal_topics;
 use self::response_encoding::SharedDefaultsResponse;
 use super::{
     AnyResponse, WriteRequest, auto_topic_creation, check_element_count, check_record_count,

@@ -152,7 +152,7 @@ fn format_status(
     if observer.is_some_and(|report| report.confirmed_at.is_none()) && status.brokers.is_empty() {
         text += "Brokers     unknown: only a leader sends the metadata log\n";
     } else {
-        text += &format_brokers(&status.brokers);
+        text += &format_brokers(status);
         text += &format!(
             "Partitions  {partitions} in {topics}; {leaderless_count} without a leader, {under_replicated_count} with \
          replicas out of sync\n"
@@ -276,14 +276,18 @@ fn format_quorum(quorum: &QuorumStatus) -> String {
     text
 }
 
-fn format_brokers(brokers: &[(BrokerId, bool)]) -> String {
+fn format_brokers(ClusterStatus { brokers, health, .. }: &ClusterStatus) -> String {
     let fenced_ids: Vec<_> =
         brokers.iter().filter(|broker| broker.1).map(|broker| broker.0).collect();
     if brokers.is_empty() {
         return "Brokers     none has registered\n".to_owned();
     }
-    let unfenced_count = brokers.len() - fenced_ids.len();
-    let mut text = format!("Brokers     {unfenced_count} of {} are alive", brokers.len());
+    let unconfirmed_count = health.problem("unconfirmed_brokers").map_or(0, |it| it.count);
+    let alive_count = (brokers.len() - fenced_ids.len()).saturating_sub(unconfirmed_count);
+    let mut text = format!("Brokers     {alive_count} of {} are alive", brokers.len());
+    if unconfirmed_count > 0 {
+        text += &format!("; {unconfirmed_count} unconfirmed");
+    }
     if !fenced_ids.is_empty() {
         text += &format!("; fenced: {}", format_ids(&fenced_ids));
     }

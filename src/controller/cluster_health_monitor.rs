@@ -53,8 +53,13 @@ const EXCHANGE_INTERVAL: Duration = Duration::from_secs(5);
 const CHANGE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A question about the health waits no longer than this for the first response of each voter.
 const CONFIRMATION_WAIT_MS_MAX: i64 = 1_000;
-/// How often it looks for these responses.
-const CONFIRMATION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// A new leader expects the first heartbeat of each broker within this time. They are 2 s apart by default, and a broker may
+/// first ask a follower.
+pub(crate) const HEARTBEAT_WAIT_MS_MAX: i64 = 5_000;
+/// The leader expects the report of a voter within this time of its first response.
+const REPORT_WAIT_MS_MAX: i64 = 1_500;
+/// How often a question looks for this evidence.
+pub(crate) const CONFIRMATION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Longest wait for the leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(4);
 /// A condition or a list that is older than this does not count any more.
@@ -75,6 +80,10 @@ pub(crate) struct HealthAnswer {
     /// Without a leader, no response of Kafka's names the voters.
     #[serde(default)]
     pub(crate) voters: VoterAddresses,
+    /// Evidence is missing that is due in a moment, so the sender should ask again. The leader does not wait for it, because a
+    /// follower's forwarded requests would wait, too.
+    #[serde(default)]
+    pub(crate) is_provisional: bool,
 }
 
 /// The host and port of each voter, by node id; `None`: the address is not known.
@@ -107,6 +116,8 @@ pub struct HealthMonitor {
 struct HealthState {
     /// What other nodes have reported, by node id.
     node_conditions: BTreeMap<i32, (Ticks, NodeReport)>,
+    /// The voters that respond to this leader although it has no report of them, and since when.
+    unreported_since: BTreeMap<BrokerId, Ticks>,
     leader_searches: LeaderSearches,
     /// The versions in the last answer of a leader, and when it came.
     leader_versions: Option<(Ticks, ControllerVersions)>,
@@ -123,6 +134,14 @@ impl HealthState {
     fn leading_ms(&mut self, epoch: Epoch, now: Ticks) -> i64 {
         self.leader_since.take_if(|(known_epoch, _)| *known_epoch != epoch);
         now.ms_since(self.leader_since.get_or_insert((epoch, now)).1)
+    }
+
+    /// Notes the voters that respond without a report, and returns those that have done so for too long.
+    fn note_unreported(&mut self, voters: Vec<BrokerId>, now: Ticks) -> Vec<BrokerId> {
+        let since = |id| (id, self.unreported_since.get(&id).copied().unwrap_or(now));
+        self.unreported_since = voters.into_iter().map(since).collect();
+        let unreported = self.unreported_since.iter();
+        unreported.filter(|(_, since)| now.ms_since(**since) > AGE_MS_MAX).map(|it| *it.0).collect()
     }
 }
 
@@ -190,8 +209,10 @@ impl HealthMonitor {
             let epoch = state_before.quorum.epoch;
             drop(state_before);
             let finding_kinds = self.metrics.findings.kinds();
-            let health = self.ask_once(leader).await;
-            let is_provisional = health.has_unconfirmed_controllers();
+            let (health, is_provisional) = self.ask_once(leader).await;
+            let is_provisional = is_provisional
+                || health.has_unconfirmed_controllers()
+                || health.problem("unconfirmed_brokers").is_some();
             let received_at = self.clock.ticks();
             lock(&self.state).latest_health =
                 Some(ExchangedHealth { received_at, leader: leader_id, epoch, health });
@@ -200,9 +221,10 @@ impl HealthMonitor {
                     tokio::time::sleep(CHANGE_CHECK_INTERVAL).await;
                     let has_new_fetches = leader.is_leader_remote()
                         && !self.fetch_server.searching_brokers().is_empty();
+                    let quorum = &self.current_state().quorum;
                     if has_new_fetches
                         || is_provisional
-                        || self.current_state().quorum.epoch != epoch
+                        || (quorum.leader, quorum.epoch) != (leader_id, epoch)
                         || self.metrics.findings.kinds() != finding_kinds
                     {
                         return;
@@ -217,10 +239,11 @@ impl HealthMonitor {
     pub async fn ask(&self, leader: &LeaderRouter) -> ClusterHealth {
         let started_at = self.clock.ticks();
         loop {
-            let health = self.ask_once(leader).await;
-            if !health.has_unconfirmed_controllers()
-                || self.clock.ticks().ms_since(started_at) >= CONFIRMATION_WAIT_MS_MAX
-            {
+            let (health, is_provisional) = self.ask_once(leader).await;
+            let waited_ms = self.clock.ticks().ms_since(started_at);
+            let awaits_evidence = is_provisional && waited_ms < HEARTBEAT_WAIT_MS_MAX
+                || health.has_unconfirmed_controllers() && waited_ms < CONFIRMATION_WAIT_MS_MAX;
+            if !awaits_evidence {
                 return health;
             }
             tokio::time::sleep(CONFIRMATION_CHECK_INTERVAL).await;
@@ -245,10 +268,24 @@ impl HealthMonitor {
                 < CONFIRMATION_WAIT_MS_MAX
     }
 
-    async fn ask_once(&self, leader: &LeaderRouter) -> ClusterHealth {
+    /// Whether this leader has just evaluated this health without evidence that is due in a moment.
+    fn is_provisional(&self, health: &ClusterHealth) -> bool {
+        let quorum = &self.current_state().quorum;
+        let now = self.clock.ticks();
+        let mut state = lock(&self.state);
+        let awaits_heartbeats = health.problem("unconfirmed_brokers").is_some()
+            && (!quorum.active || state.leading_ms(quorum.epoch, now) < HEARTBEAT_WAIT_MS_MAX);
+        awaits_heartbeats
+            || state.unreported_since.values().any(|it| now.ms_since(*it) < REPORT_WAIT_MS_MAX)
+    }
+
+    /// The health, and whether it is [provisional](HealthAnswer::is_provisional).
+    async fn ask_once(&self, leader: &LeaderRouter) -> (ClusterHealth, bool) {
         let searching_brokers = std::mem::take(&mut *self.fetch_server.searching_brokers());
         if !leader.is_leader_remote() {
-            return self.run_evaluation(Self::evaluate).await;
+            let health = self.run_evaluation(Self::evaluate).await;
+            let is_provisional = self.is_provisional(&health);
+            return (health, is_provisional);
         }
         let request = health_request(&NodeReport {
             has_answered_fetch: !searching_brokers.is_empty(),
@@ -271,15 +308,15 @@ impl HealthMonitor {
         let Ok(Ok(body)) = tokio::time::timeout(LEADER_TIMEOUT, response).await else {
             let mut health = self.run_evaluation(Self::evaluate).await;
             health.add_unreachable_leader();
-            return health;
+            return (health, false);
         };
         match decode_health(body) {
-            Some(HealthAnswer { health, versions, .. }) => {
+            Some(HealthAnswer { health, versions, is_provisional, .. }) => {
                 lock(&self.state).leader_versions = Some((self.clock.ticks(), versions));
-                self.with_policy_problems(health)
+                (self.with_policy_problems(health), is_provisional)
             }
             // A leader of an older release sends none.
-            None => self.run_evaluation(Self::evaluate).await,
+            None => (self.run_evaluation(Self::evaluate).await, false),
         }
     }
 
@@ -356,7 +393,8 @@ impl HealthMonitor {
         health.hide_topics(&view);
         let ids = state.quorum.voters.iter().map(|voter| voter.id);
         let voters = ids.map(|id| (id.0, voter_address(&view, id))).collect();
-        let answer = HealthAnswer { health, versions: self.controller_versions(), voters };
+        let (versions, is_provisional) = (self.controller_versions(), self.is_provisional(&health));
+        let answer = HealthAnswer { health, versions, voters, is_provisional };
         serde_json::to_vec(&answer).ok().map(Bytes::from)
     }
 
@@ -393,6 +431,8 @@ impl HealthMonitor {
             let observed_ms = lock(&self.metrics.observer).leading_ms(self.clock.now());
             leading_ms = state.leading_ms(quorum.epoch, ticks).max(observed_ms);
         }
+        let unreported_voters = health::unreported_voters(quorum, &reports, self.clock.now());
+        let unreported_voters = state.note_unreported(unreported_voters, ticks);
         let events = Arc::clone(&state.events);
         drop(state);
         reports.sort_by_key(|report| report.condition.node_id);
@@ -417,6 +457,9 @@ impl HealthMonitor {
         let evidence = BrokerEvidence { events, ..self.evidence_of_leader(&published_state) };
         let mut health = health::evaluate_with_evidence(&cluster, &evidence);
         health.add_findings(&reports);
+        health.add_unreported_controllers(unreported_voters);
+        let refused_topics = self.metrics.refused_topics.current(ticks);
+        health.add_refused_topics(&published_state.image, refused_topics);
         if let Some(moves) = self.move_service.get().filter(|_| quorum.active) {
             health.add_log_dir_paths(&moves.failed_dir_paths(&health.failed_dirs));
             if let Some(report) = moves.current_report(&published_state) {
@@ -444,6 +487,12 @@ impl HealthMonitor {
             heartbeat_times: heartbeats
                 .map(|(id, time)| (id, now - ticks.ms_since(time)))
                 .collect(),
+            receives_heartbeats: published_state.quorum.leads(),
+            standstill_ms: if is_active {
+                lock(&self.metrics.metadata_standstill_ms).clone()
+            } else {
+                BTreeMap::new()
+            },
             silent_listeners,
             ..BrokerEvidence::default()
         }
@@ -471,8 +520,15 @@ impl HealthMonitor {
         let published_state = Arc::clone(&self.published_state.borrow());
         let foreign_brokers =
             self.fetch_server.foreign_brokers().current(&published_state.image, self.clock.ticks());
+        let caller = Caller::internal();
+        let view = view(&published_state, &self.settings, &caller, 0);
         NodeReport {
             condition,
+            denied_brokers: health::explain_denied_brokers(
+                &view,
+                &self.metrics.denied_brokers,
+                self.clock.ticks(),
+            ),
             findings: self.metrics.findings.all(),
             has_answered_fetch: false,
             searching_brokers: Vec::new(),

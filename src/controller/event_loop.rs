@@ -210,6 +210,9 @@ impl ControllerLoop {
             if let Some(ahead) = self.controller.ahead() {
                 self.loop_metrics.record_heartbeats(&pending_heartbeats, ahead);
             }
+            if let Some(soft_state) = self.controller.leader_soft_state() {
+                self.loop_metrics.record_standstills(&pending_heartbeats, soft_state);
+            }
             self.step(ControllerEvent::Heartbeats(pending_heartbeats));
         }
     }

@@ -6,13 +6,16 @@ use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
 
+use crate::api::refused_internal_topics;
 use crate::controller::quorum_controller::{
     QueuedRequest, RequestTimes, SeenHeartbeat, StepEffects,
 };
 use crate::controller::{ChangeSource, QuorumEvent};
 use crate::ids::{ApiKey, BrokerId};
 use crate::image::Image;
+use crate::locks::lock;
 use crate::metrics::Metrics;
+use crate::rules::LeaderSoftState;
 use crate::time_and_random::{Clock, Ticks};
 
 pub(super) struct ControllerMetrics {
@@ -47,6 +50,8 @@ impl ControllerMetrics {
         let is_registration =
             queued_request.source == ChangeSource::Kafka(ApiKey::BrokerRegistration);
         let registering_broker = queued_request.request.broker().filter(|_| is_registration);
+        let is_creation = queued_request.source == ChangeSource::Kafka(ApiKey::CreateTopics);
+        let creator = is_creation.then(|| Arc::clone(&queued_request.caller.principal));
         let metrics = Arc::clone(&self.metrics);
         let clock = Arc::clone(&self.clock);
         let reply = std::mem::replace(&mut queued_request.reply, Box::new(|_| {}));
@@ -74,6 +79,13 @@ impl ControllerMetrics {
                 }
                 _ => {}
             }
+            if let (Some(creator), Ok(body)) = (&creator, &response.result) {
+                for (topic, explanation) in refused_internal_topics(&**body, creator) {
+                    if metrics.refused_topics.note(topic, explanation.clone(), clock.ticks()) {
+                        tracing::warn!("an internal topic cannot be created. {explanation}");
+                    }
+                }
+            }
             reply(response);
         });
     }
@@ -85,6 +97,21 @@ impl ControllerMetrics {
             self.metrics.note_heartbeat(heartbeat.broker, heartbeat.at);
         }
         self.metrics.remove_unregistered(image.brokers().len(), is_registered);
+    }
+
+    /// Records for how long the metadata of the senders of these heartbeats has stood still.
+    pub(super) fn record_standstills(
+        &self,
+        heartbeats: &[SeenHeartbeat],
+        soft_state: &LeaderSoftState,
+    ) {
+        let mut standstills = lock(&self.metrics.metadata_standstill_ms);
+        for heartbeat in heartbeats {
+            match soft_state.metadata_standstill_ms(heartbeat.broker) {
+                0 => standstills.remove(&heartbeat.broker),
+                ms => standstills.insert(heartbeat.broker, ms),
+            };
+        }
     }
 
     /// Records a quorum event before `QuorumController` handles it.

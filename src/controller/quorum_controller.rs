@@ -208,6 +208,11 @@ impl QuorumController {
         self.leader.as_ref().map(|leader| &leader.ahead_image)
     }
 
+    /// The sessions of the brokers; `None` if this node does not lead.
+    pub(crate) fn leader_soft_state(&self) -> Option<&LeaderSoftState> {
+        self.leader.as_ref().map(|leader| &leader.soft_state)
+    }
+
     /// When the next [`ControllerEvent::Tick`] is due: an exact deadline, not a polling interval.
     pub fn wake_at(&self) -> Option<Ticks> {
         let leader = self.leader.as_ref()?;

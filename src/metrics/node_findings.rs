@@ -22,6 +22,8 @@ pub(crate) enum FindingKind {
     SlowDisk,
     /// Entries do not reach another voter, or brokers do not reach this leader.
     SlowLink,
+    /// A running voter does not answer at the address that the quorum has for it.
+    UnreachableAddress,
     /// The look-up of a host name is slow, or fails.
     NameResolution,
     /// The clock differs from those of the other voters, or has jumped.
@@ -41,6 +43,7 @@ impl FindingKind {
             Self::StalledCommits => "stalled_commits",
             Self::SlowDisk => "slow_disks",
             Self::SlowLink => "slow_links",
+            Self::UnreachableAddress => "unreachable_addresses",
             Self::NameResolution => "name_resolution",
             Self::WrongClock => "wrong_clocks",
             Self::DifferentState => "different_state",

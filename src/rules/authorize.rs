@@ -11,6 +11,7 @@
 
 mod authorizer_log;
 mod denial_message;
+mod lockout;
 #[cfg(test)]
 mod tests;
 

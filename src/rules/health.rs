@@ -2,6 +2,17 @@
 //! console all show this list, so that they agree.
 //!
 //! The names are stable, because scripts and alerts use them: [`known_problems`] gives all of them.
+//!
+//! An empty list makes these claims. Each needs recent evidence, and is a problem without it:
+//!
+//! | claim | evidence | problem without it |
+//! |---|---|---|
+//! | A leader is active. | A majority has responded within the fetch timeout. | `no_leader` |
+//! | Each voter follows. | It has responded to this leader. | `unconfirmed_controllers`, `offline_controllers` |
+//! | Each voter has no fault of its own. | It has sent its report. | `unreported_controllers` |
+//! | Each voter is at its advertised address. | Another voter has identified it there. | `unreachable_addresses` |
+//! | Each unfenced broker runs, and so do its replicas. | It has sent a heartbeat to this node. | `unconfirmed_brokers` |
+//! | Each such broker has current metadata. | It fetches, and the offset in its heartbeats advances. | `brokers_without_metadata` |
 
 mod broker_faults;
 mod broker_problems;
@@ -10,6 +21,7 @@ mod node_reports;
 mod partition_problems;
 mod problem_kinds;
 mod recent_events;
+mod refusals;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,12 +40,13 @@ pub(crate) use evaluation::evaluate_with_evidence;
 pub use evaluation::{
     ClusterCondition, DISK_LOW_BYTES, NodeCondition, evaluate, low_disk_bytes, max_items_evaluated,
 };
-pub(crate) use node_reports::NodeReport;
+pub(crate) use node_reports::{NodeReport, unreported_voters};
 pub use partition_problems::FailedLogDirs;
 use partition_problems::failed_dirs_hint;
 use problem_kinds::KINDS;
 pub use problem_kinds::known_problems;
 pub(crate) use recent_events::RecentEvents;
+pub(crate) use refusals::explain_denied_brokers;
 
 /// Most objects that a problem names.
 pub const NAMED_MAX: usize = 10;
@@ -139,7 +152,20 @@ impl ClusterHealth {
 
     /// Whether a new leader still waits for the first response of a voter.
     pub(crate) fn has_unconfirmed_controllers(&self) -> bool {
-        self.problems.iter().any(|problem| problem.name == "unconfirmed_controllers")
+        self.problem("unconfirmed_controllers").is_some()
+    }
+
+    /// The problem with this name.
+    pub(crate) fn problem(&self, name: &str) -> Option<&HealthProblem> {
+        self.problems.iter().find(|problem| problem.name == name)
+    }
+
+    /// Adds a problem at the position of its kind.
+    fn insert(&mut self, problem: HealthProblem) {
+        let later_kinds = KINDS.iter().skip_while(|kind| kind.name != problem.name);
+        let is_later = |other: &HealthProblem| later_kinds.clone().any(|it| it.name == other.name);
+        let index = self.problems.iter().position(is_later).unwrap_or(self.problems.len());
+        self.problems.insert(index, problem);
     }
 
     /// Adds the problem that this node cannot reach the leader.

@@ -6,6 +6,8 @@
 use std::future::ready;
 use std::sync::Arc;
 
+use kafka_protocol::messages::FetchRequest;
+
 use super::context::{WireContext, read_context};
 use super::outcome::RequestOutcome;
 use super::session::ClientSession;
@@ -14,9 +16,10 @@ use crate::controller::BoxedFuture;
 use crate::controller::kafka_request::KafkaRequest;
 use crate::controller::leader_router::{AsyncApiHandler, LeaderRouter};
 use crate::controller::read_context::view;
-use crate::feed::PublishedState;
+use crate::feed::{PublishedState, fetch};
 use crate::ids::ApiKey;
 use crate::metrics::CloseReason;
+use crate::metrics::refusals::DeniedFetch;
 use crate::refusal::Refusal;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 
@@ -138,6 +141,7 @@ pub(super) fn authorize_request(
     let Err(refusal) = row.check(&read_context(context, &published_state, kafka_request)) else {
         return Authorization::Allow;
     };
+    note_denied_broker(context, &published_state, kafka_request);
     // A broker ends its process if its Fetch is refused (`KafkaRaftClient`, 4.4.0). A missing line in one
     // controller's file must not do that, so the request gets no response, and the broker tries another
     // controller.
@@ -149,5 +153,22 @@ pub(super) fn authorize_request(
     match row.refuse(kafka_request.body.clone(), kafka_request.version, &refusal) {
         Some(response) => Authorization::Deny { refusal, response },
         None => Authorization::Close,
+    }
+}
+
+/// Notes the sender of a denied Fetch for the health of the cluster. Tools fetch without a replica id.
+fn note_denied_broker(context: &WireContext, state: &PublishedState, kafka_request: &KafkaRequest) {
+    if kafka_request.api == ApiKey::Fetch
+        && let Some(request) = kafka_request.request::<FetchRequest>()
+        && let (broker, _) = fetch::replica(&request, kafka_request.version)
+        && broker.0 >= 0
+    {
+        let fetch = DeniedFetch {
+            principal: Arc::clone(&kafka_request.caller.principal),
+            host: kafka_request.caller.host.clone(),
+            denied_at: context.clock.ticks(),
+            end_offset: state.image.end_offset(),
+        };
+        context.metrics.denied_brokers.note(broker, fetch);
     }
 }

@@ -59,7 +59,7 @@ pub(crate) fn assert_problems_reported(node: &Node, problems: &[&str]) {
 }
 
 /// Three ready voters, the leader first.
-fn start_quorum(roots: &[tempfile::TempDir; 3]) -> Vec<Node> {
+pub(crate) fn start_quorum(roots: &[tempfile::TempDir; 3]) -> Vec<Node> {
     let start = |(root, lines): (&tempfile::TempDir, String)| {
         Node::spawn(Path::new(YAKT), root.path(), "info", &lines)
     };
@@ -72,7 +72,7 @@ fn start_quorum(roots: &[tempfile::TempDir; 3]) -> Vec<Node> {
 }
 
 /// Waits for the problem with this name.
-fn wait_for_problem(node: &Node, name: &str) -> Value {
+pub(crate) fn wait_for_problem(node: &Node, name: &str) -> Value {
     loop {
         node.wait_for_response_text("/v1/health", &format!(r#""name":"{name}""#));
         let health = node.get_json("/v1/health");

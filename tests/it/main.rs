@@ -16,6 +16,7 @@ mod escaped_output;
 mod fetches;
 mod golden;
 mod health;
+mod health_evidence;
 mod hostile;
 mod http;
 mod licenses;

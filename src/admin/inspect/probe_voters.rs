@@ -14,7 +14,7 @@ use crate::security::{ConnectionSecurity, HandshakeTimeout};
 use crate::settings::listeners::join;
 
 /// The time for the connection to a voter, the login and two responses: up to ten round trips.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A voter, as this machine reaches it.
 #[derive(Debug, Serialize)]

@@ -1,7 +1,11 @@
 //! The state of a cluster, as its controllers describe it.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
+use futures::stream::{FuturesUnordered, StreamExt};
 use hyper::Method;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
@@ -9,13 +13,16 @@ use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeQuorumResponse, DescribeTopicPartitionsRequest,
 };
 use serde_json::Value;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::observe::status_from_log;
+use super::probe_voters::PROBE_TIMEOUT;
 use crate::api::{COUNTS_TAG, decode_counts};
 use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
 use crate::controller::cluster_health_monitor::{
-    self, ControllerVersions, DESCRIBE_QUORUM_VERSION, HealthAnswer, VoterAddresses,
+    self, CONFIRMATION_CHECK_INTERVAL, ControllerVersions, DESCRIBE_QUORUM_VERSION,
+    HEARTBEAT_WAIT_MS_MAX, HealthAnswer, VoterAddresses,
 };
 use crate::ids::{BrokerId, Epoch, Millis, NO_BROKER, Offset};
 use crate::metrics::observer_report::ObserverReport;
@@ -109,11 +116,37 @@ pub(crate) async fn status_with_details(
         }
         fetch_status(client, controllers).await.map(Some)
     });
-    if let Some(status_and_details) = status.await? {
-        return Ok(status_and_details);
+    if let Some((status, details)) = status.await? {
+        let other_view = Box::pin(status_with_leader(controllers, &status, &details.voters)).await;
+        return Ok(other_view.unwrap_or((status, details)));
     }
     let (status, report) = Box::pin(status_from_log(controllers)).await?;
     Ok((status, StatusDetails { observer: Some(report), ..StatusDetails::default() }))
+}
+
+/// The status from a controller that knows a leader, if this one has none: its node may only be cut off. The given addresses
+/// and the voters are asked at the same time.
+async fn status_with_leader(
+    controllers: &BootstrapControllers,
+    status: &ClusterStatus,
+    voters: &VoterAddresses,
+) -> Option<(ClusterStatus, StatusDetails)> {
+    // The leader of another metadata log is no answer to that problem.
+    if status.health.problem("no_leader").is_none()
+        || status.health.problem("diverged_controllers").is_some()
+    {
+        return None;
+    }
+    let servers: BTreeSet<_> =
+        controllers.servers.iter().chain(voters.values().flatten()).collect();
+    let attempts = servers.into_iter().map(|server| async move {
+        let mut client = KafkaClient::connect(&controllers.security, server).await.ok()?;
+        let (cluster_id, leader) = client.describe_cluster().await.ok()?;
+        (cluster_id == status.cluster_id && leader.is_some()).then_some(client)
+    });
+    let mut clients = attempts.collect::<FuturesUnordered<_>>().filter_map(std::future::ready);
+    let client = timeout(PROBE_TIMEOUT, clients.next()).await.ok()??;
+    fetch_status(client, controllers).await.ok()
 }
 
 /// The details from the HTTP listener of one node.
@@ -230,10 +263,17 @@ async fn fetch_status(
     let mut status = ClusterStatus { cluster_id, ..ClusterStatus::default() };
     let health = match leader {
         Some(leader) => {
-            let (quorum, health) =
-                describe_at_leader(security, &mut client, &leader, servers).await?;
-            status.quorum = Some(quorum);
-            health
+            let deadline = Instant::now() + Duration::from_millis(HEARTBEAT_WAIT_MS_MAX as u64);
+            loop {
+                let (quorum, health) =
+                    describe_at_leader(security, &mut client, &leader, servers).await?;
+                status.quorum = Some(quorum);
+                if !health.as_ref().is_some_and(|it| it.is_provisional) || Instant::now() > deadline
+                {
+                    break health;
+                }
+                sleep(CONFIRMATION_CHECK_INTERVAL).await;
+            }
         }
         None => describe_quorum_and_health(&mut client).await?.1,
     };
@@ -246,7 +286,7 @@ async fn fetch_status(
     let brokers = brokers.brokers.iter().filter(|broker| !voters.contains(&broker.broker_id));
     status.brokers = brokers.map(|broker| (broker.broker_id, broker.is_fenced)).collect();
     count_partitions(&mut client, &mut status).await?;
-    let Some(HealthAnswer { health, versions, voters }) = health else {
+    let Some(HealthAnswer { health, versions, voters, .. }) = health else {
         return Ok((status.with_health(None), StatusDetails::default()));
     };
     Ok((status.with_health(Some(health)), StatusDetails { observer: None, versions, voters }))

@@ -78,6 +78,13 @@ pub(crate) async fn exchange_request(
     Ok((peer_messages::read_response_header(&mut response)?.0, response))
 }
 
+/// Succeeds if this member answers at its address in the membership.
+pub(crate) async fn check_address(identities: &PeerIdentities, id: u64) -> Result<()> {
+    let member = identities.member(id).context("it is no longer a member")?;
+    let attempt = PeerConnection::open(identities.connection_security(), &member, CONNECT_TIMEOUT);
+    connect_and_check_id(identities, attempt, CONNECT_TIMEOUT, id, &member).await.map(drop)
+}
+
 /// Connects, and checks the node id of the node that answers. A node that lost its directory still counts as
 /// the same node.
 async fn connect_and_check_id(

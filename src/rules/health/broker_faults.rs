@@ -8,15 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::ClusterCondition;
 use super::evaluation::BROKER_FETCH_TIMEOUT_MS;
 use super::partition_problems::ReplicationLink;
 use super::recent_events::RecentEvents;
+use super::{ClusterCondition, is_observer};
 use crate::ids::{BrokerId, Millis};
-use crate::image::BrokerRegistration;
+use crate::image::{BrokerRegistration, Image};
+use crate::rules::maintenance::broker_reliability::report_timeout_ms;
 
 /// A fenced broker runs if a heartbeat or a Fetch has arrived within this time. Heartbeats are 2 s apart by default.
 pub(super) const CONTACT_AGE_MS_MAX: Millis = 5_000;
+/// A broker may send its heartbeats half a session apart, and a slow commit delays the next one by this much.
+const HEARTBEAT_DELAY_MS_MAX: Millis = 1_000;
 
 /// What a node knows of the brokers beside the image. Each part can be empty.
 #[derive(Default)]
@@ -25,8 +28,10 @@ pub(crate) struct BrokerEvidence {
     pub(crate) events: Arc<RecentEvents>,
     /// The time of the newest heartbeat of each broker.
     pub(crate) heartbeat_times: BTreeMap<BrokerId, Millis>,
-    /// The brokers whose heartbeats show that their metadata stands still.
-    pub(crate) stalled_brokers: Vec<BrokerId>,
+    /// Whether brokers send their heartbeats to this node, so that a missing one means something.
+    pub(crate) receives_heartbeats: bool,
+    /// For how long the heartbeats of a broker have shown that its metadata stands still.
+    pub(crate) standstill_ms: BTreeMap<BrokerId, Millis>,
     /// For each such broker, a listener that has accepted connections and no longer does.
     pub(crate) silent_listeners: BTreeMap<BrokerId, SocketAddr>,
 }
@@ -34,6 +39,8 @@ pub(crate) struct BrokerEvidence {
 /// The brokers of a cluster, by their faults.
 #[derive(Default)]
 pub(super) struct BrokerFaults {
+    /// Unfenced brokers that have not shown lately that they run.
+    pub(super) unconfirmed: BTreeSet<BrokerId>,
     /// Unfenced brokers whose metadata is outdated.
     pub(super) without_metadata: BTreeSet<BrokerId>,
     /// Leaders that have dropped followers without a fault, with these followers.
@@ -58,7 +65,9 @@ impl BrokerFaults {
     ) -> Self {
         let image = cluster.view.image;
         let is_active = |id: &BrokerId| image.broker(*id).is_some_and(|broker| broker.is_active());
-        let stalled_brokers = evidence.stalled_brokers.iter().copied().filter(is_active);
+        let standstills = evidence.standstill_ms.iter();
+        let stalled_brokers = standstills.filter(|(_, ms)| **ms > BROKER_FETCH_TIMEOUT_MS);
+        let stalled_brokers = stalled_brokers.map(|(id, _)| *id).filter(is_active);
         let diverged_brokers = cluster.diverged_brokers.iter().map(|diverged| diverged.broker);
         let refused_brokers = cluster.refused_brokers.iter().map(|refusal| refusal.0);
         let fenced_brokers = image.brokers().filter(|broker| broker.fenced);
@@ -70,6 +79,13 @@ impl BrokerFaults {
             running_fenced: running_fenced.map(|broker| broker.id).collect(),
             ..Self::default()
         };
+        faults.unconfirmed = unconfirmed_brokers(cluster, evidence);
+        // Only heartbeats can tell a broker that is down from one that runs and does not fetch.
+        if evidence.receives_heartbeats {
+            faults.without_metadata = &faults.without_metadata - &faults.unconfirmed;
+        } else {
+            faults.unconfirmed = &faults.unconfirmed - &faults.without_metadata;
+        }
         let is_drop =
             |link: &ReplicationLink| evidence.events.has_dropped(image, *link, cluster.now);
         faults.attribute_drops(&links.iter().copied().filter(is_drop).collect::<Vec<_>>());
@@ -116,8 +132,34 @@ fn has_contact(
         && times.any(|time| time > broker.stamp.time && cluster.now - time <= CONTACT_AGE_MS_MAX)
 }
 
-/// Unfenced brokers that have not had the whole metadata log for a while. Brokers that were registered over HTTP
-/// never read it.
+/// Unfenced brokers without a recent heartbeat. A Fetch does not count, because a new process sends one while the registration
+/// of its predecessor is still unfenced. An observer sees no heartbeats, and has to rely on Fetch requests.
+fn unconfirmed_brokers(
+    cluster: &ClusterCondition<'_>,
+    evidence: &BrokerEvidence,
+) -> BTreeSet<BrokerId> {
+    let view = &cluster.view;
+    let age_ms_max = report_timeout_ms(view.settings) + HEARTBEAT_DELAY_MS_MAX;
+    let is_recent = |time: Millis| cluster.now - time <= age_ms_max;
+    let confirmed_brokers: BTreeSet<BrokerId> = if evidence.receives_heartbeats {
+        let heartbeats = evidence.heartbeat_times.iter();
+        heartbeats.filter(|(_, time)| is_recent(**time)).map(|(id, _)| *id).collect()
+    } else if is_observer(view) && view.quorum.active {
+        let rows = cluster.replicas.iter();
+        rows.filter(|row| is_recent(row.last_fetch_ms)).map(|row| row.id).collect()
+    } else {
+        return BTreeSet::new();
+    };
+    brokers_with_sessions(view.image).filter(|id| !confirmed_brokers.contains(id)).collect()
+}
+
+/// The unfenced brokers, except those that were registered over HTTP, which have no process.
+fn brokers_with_sessions(image: &Image) -> impl Iterator<Item = BrokerId> {
+    let unfenced_brokers = image.brokers().filter(|broker| !broker.fenced);
+    unfenced_brokers.map(|broker| broker.id).filter(|id| !image.is_sessionless(*id))
+}
+
+/// Unfenced brokers that have not had the whole metadata log for a while.
 fn brokers_without_fetches(cluster: &ClusterCondition<'_>) -> Vec<BrokerId> {
     let image = cluster.view.image;
     if !cluster.view.quorum.active || cluster.leading_ms <= BROKER_FETCH_TIMEOUT_MS {
@@ -127,7 +169,5 @@ fn brokers_without_fetches(cluster: &ClusterCondition<'_>) -> Vec<BrokerId> {
         let mut rows = cluster.replicas.iter().filter(|replica| replica.id == id);
         rows.any(|replica| cluster.now - replica.last_caught_up_ms <= BROKER_FETCH_TIMEOUT_MS)
     };
-    let unfenced_brokers =
-        image.brokers().filter(|broker| !broker.fenced && !image.is_sessionless(broker.id));
-    unfenced_brokers.map(|broker| broker.id).filter(|id| !is_caught_up(*id)).collect()
+    brokers_with_sessions(image).filter(|id| !is_caught_up(*id)).collect()
 }

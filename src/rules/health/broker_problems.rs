@@ -52,6 +52,7 @@ impl<'a> BrokerProblems<'a> {
                 &partitions.under_replicated,
             ),
             this.fenced_brokers(),
+            HealthProblem::from_nodes("unconfirmed_brokers", this.faults.unconfirmed.clone()),
             evidence.events.unclean_elections_problem(cluster.now),
         ];
         problems.into_iter().flatten().collect()

@@ -149,7 +149,8 @@ fn broker_that_leaders_drop_is_named_with_the_partitions_that_it_leads() {
 #[test]
 fn leader_is_not_blamed_for_followers_whose_metadata_stands_still() {
     let mut watched = WatchedCluster::new();
-    watched.evidence.stalled_brokers = broker_ids(&[2, 3]);
+    watched.evidence.standstill_ms =
+        [(1, 2_000), (2, 31_000), (3, 31_000)].map(|(id, ms)| (BrokerId(id), ms)).into();
     watched.set_isr(0, &[1], &[2, 3]);
     watched.cluster.advance_clocks(DROP_AGE_MS_MIN);
     let expected = [
@@ -272,4 +273,25 @@ fn silent_listener_of_an_active_broker_is_named() {
     "#]]);
     watched.set_fenced(1, 1, true);
     assert_eq!(watched.names(), ["fenced_brokers 1"]);
+}
+
+#[test]
+fn unfenced_broker_needs_a_recent_heartbeat() {
+    let mut watched = WatchedCluster::new();
+    watched.evidence.receives_heartbeats = true;
+    assert_eq!(watched.names(), ["unconfirmed_brokers 1,2,3,4"]);
+    let now = watched.cluster.now;
+    let heartbeat = |(id, age_ms): (i32, i64)| (BrokerId(id), now - age_ms);
+    watched.evidence.heartbeat_times = [(1, 0), (2, 5_500), (3, 5_501)].map(heartbeat).into();
+    watched.evidence.standstill_ms.insert(BrokerId(3), 60_000);
+    assert_eq!(watched.names(), ["unconfirmed_brokers 3,4"]);
+    watched.cluster.settings.broker_session_timeout_ms = 60_000;
+    assert_eq!(watched.names(), ["brokers_without_metadata 3", "unconfirmed_brokers 4"]);
+}
+
+#[test]
+fn observer_needs_a_recent_fetch_of_each_broker() {
+    let mut watched = WatchedCluster::new();
+    watched.cluster.quorum.node_id = -1;
+    assert!(watched.names().contains(&"unconfirmed_brokers 1,2,3,4".to_owned()));
 }

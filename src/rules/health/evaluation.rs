@@ -198,7 +198,7 @@ impl ClusterCondition<'_> {
     }
 }
 
-fn is_unresponsive(voter: Option<&ReplicaState>, now: Millis) -> bool {
+pub(super) fn is_unresponsive(voter: Option<&ReplicaState>, now: Millis) -> bool {
     voter.is_none_or(|voter| now - voter.last_fetch_ms > VOTER_FETCH_TIMEOUT_MS)
 }
 

@@ -2,9 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::evaluation::is_unresponsive;
 use super::problem_kinds::KINDS;
 use super::{ClusterHealth, HealthProblem, NAMED_MAX, NodeCondition};
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, Millis, QuorumView};
 use crate::metrics::node_findings::{FindingKind, NodeFinding};
 use crate::text_escaping::escape_line;
 
@@ -25,13 +26,16 @@ pub(crate) struct NodeReport {
     /// The brokers that fetch from it with the id of another cluster, with that id. They may never find the leader.
     #[serde(default)]
     pub(crate) foreign_brokers: Vec<(i32, String)>,
+    /// The brokers whose Fetch its ACLs deny, with the reason and the remedy. They exit before they find the leader.
+    #[serde(default)]
+    pub(crate) denied_brokers: Vec<(i32, String)>,
     /// Its release and commit. Releases before 0.3.0 send none.
     #[serde(default)]
     pub(crate) version: Option<String>,
 }
 
 impl NodeReport {
-    /// Its foreign brokers, each with the reason and the remedy.
+    /// Its foreign and its denied brokers, each with the reason and the remedy.
     pub(crate) fn refused_brokers(&self, cluster_id: &str) -> Vec<(BrokerId, String)> {
         let refusal = |(broker, foreign_id): &(i32, String)| {
             let reason = format!(
@@ -42,7 +46,8 @@ impl NodeReport {
             );
             (BrokerId(*broker), reason)
         };
-        self.foreign_brokers.iter().map(refusal).collect()
+        let denials = self.denied_brokers.iter().map(|(id, text)| (BrokerId(*id), text.clone()));
+        self.foreign_brokers.iter().map(refusal).chain(denials).collect()
     }
 
     fn has_finding(&self, problem: &str) -> bool {
@@ -50,11 +55,22 @@ impl NodeReport {
     }
 }
 
+/// The voters that respond to this leader, and have none of these reports. Empty on other nodes.
+pub(crate) fn unreported_voters(
+    quorum: &QuorumView,
+    reports: &[NodeReport],
+    now: Millis,
+) -> Vec<BrokerId> {
+    let voters = quorum.replicas.iter().filter(|row| quorum.leads() && quorum.has_vote(row));
+    let responding_voters = voters.filter(|row| !is_unresponsive(Some(row), now)).map(|row| row.id);
+    responding_voters.filter(|id| reports.iter().all(|it| it.condition.node_id != id.0)).collect()
+}
+
 impl ClusterHealth {
     /// Adds one problem for each kind of finding in these reports. Its hint begins with what the nodes have observed.
     pub(crate) fn add_findings(&mut self, reports: &[NodeReport]) {
         self.remove_offline_controllers_with_slow_disks(reports);
-        for (position, kind) in KINDS.iter().enumerate() {
+        for kind in KINDS {
             let nodes = reports.iter().filter(|report| report.has_finding(kind.name));
             let ids = nodes.clone().map(|report| BrokerId(report.condition.node_id));
             let Some(problem) = HealthProblem::from_nodes(kind.name, ids) else { continue };
@@ -64,11 +80,14 @@ impl ClusterHealth {
                 Some(format!("Controller {}: {}. ", report.condition.node_id, finding.observation))
             });
             let hint = observations.collect::<String>() + kind.hint;
-            let is_later = |other: &HealthProblem| {
-                KINDS.iter().skip(position).any(|later_kind| later_kind.name == other.name)
-            };
-            let index = self.problems.iter().position(is_later).unwrap_or(self.problems.len());
-            self.problems.insert(index, HealthProblem { hint: hint.into(), ..problem });
+            self.insert(HealthProblem { hint: hint.into(), ..problem });
+        }
+    }
+
+    /// Adds the voters that respond to the leader, but have sent no report for a long time.
+    pub(crate) fn add_unreported_controllers(&mut self, voters: Vec<BrokerId>) {
+        if let Some(problem) = HealthProblem::from_nodes("unreported_controllers", voters) {
+            self.insert(problem);
         }
     }
 
@@ -135,12 +154,39 @@ mod tests {
     }
 
     #[test]
+    fn voter_that_responds_without_a_report_is_unreported() {
+        use crate::ids::{ReplicaState, Uuid, Voter};
+        let (now, directory_id) = (100_000, Uuid::from_u128(1));
+        let voter = |id| Voter { id: BrokerId(id), directory_id, endpoints: Vec::new() };
+        let row = |(id, last_fetch_ms)| ReplicaState {
+            id: BrokerId(id),
+            directory_id,
+            end_offset: 1,
+            last_fetch_ms,
+            last_caught_up_ms: last_fetch_ms,
+        };
+        let quorum = QuorumView {
+            node_id: 1,
+            epoch: 1,
+            leader: Some(BrokerId(1)),
+            active: true,
+            voters: [1, 2, 3, 4].map(voter).to_vec().into(),
+            replicas: [(1, now), (2, now), (3, now), (4, -1), (5, now)].map(row).to_vec().into(),
+        };
+        let reports = [report(1, &[]), report(2, &[])];
+        assert_eq!(unreported_voters(&quorum, &reports, now), [BrokerId(3)]);
+        let observer = QuorumView { node_id: -1, ..quorum };
+        assert!(unreported_voters(&observer, &reports, now).is_empty());
+    }
+
+    #[test]
     fn every_kind_of_finding_has_a_problem() {
         use FindingKind::*;
         let kinds = [
             StalledCommits,
             SlowDisk,
             SlowLink,
+            UnreachableAddress,
             NameResolution,
             WrongClock,
             DifferentState,

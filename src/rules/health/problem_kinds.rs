@@ -91,6 +91,13 @@ pub(super) const KINDS: &[ProblemKind] = {
             "See the log of the active controller.",
         ),
         problem_kind(
+            "refused_internal_topics",
+            Critical,
+            "topic",
+            "{n} needed by clients, but the controllers refuse to create it",
+            "",
+        ),
+        problem_kind(
             "brokers_without_metadata",
             Critical,
             "broker",
@@ -176,6 +183,13 @@ pub(super) const KINDS: &[ProblemKind] = {
             "Start the broker. If it is lost permanently, replace its replicas with `yakt decommission`.",
         ),
         problem_kind(
+            "unconfirmed_brokers",
+            Warning,
+            "broker",
+            "{n} in an unknown state: the leader has had no recent heartbeat",
+            "Stop no other broker meanwhile. A broker that stays silent is fenced when its session ends.",
+        ),
+        problem_kind(
             "demoted_brokers",
             Warning,
             "broker",
@@ -195,6 +209,14 @@ pub(super) const KINDS: &[ProblemKind] = {
             "controller",
             "{n} cut off in part",
             "Check the MTU, the firewalls and the NATs on that link.",
+        ),
+        problem_kind(
+            "unreachable_addresses",
+            Warning,
+            "controller",
+            "{n} unable to reach a running voter at its advertised address",
+            "Brokers and commands are sent to that address while the voter leads. Correct advertised.listeners of that voter \
+             and restart it, or repair the network to that address.",
         ),
         problem_kind(
             "name_resolution",
@@ -230,6 +252,14 @@ pub(super) const KINDS: &[ProblemKind] = {
             "controller",
             "{n} in an unknown state: the new leader has had no response yet",
             "Ask again in 5 s, and stop no other controller meanwhile.",
+        ),
+        problem_kind(
+            "unreported_controllers",
+            Warning,
+            "controller",
+            "{n} following the leader, but no report arrives from there",
+            "Its disk, its clock and its certificates are unknown. Check advertised.listeners of the leader, and the network \
+             from that controller to the leader.",
         ),
         problem_kind(
             "offline_controllers",

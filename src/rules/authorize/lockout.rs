@@ -1,0 +1,51 @@
+//! Explains why the ACLs lock a broker out, with the command that ends the lockout.
+
+use super::{AclOperation, AclResource, MatchingRule, RequestAuthorizer};
+use crate::image::acls::LITERAL;
+use crate::rules::acls::{ALL, ReadableAcl};
+use crate::text_escaping::{escape_line, quote_shell_argument};
+
+impl RequestAuthorizer<'_> {
+    /// Why the caller may not act as a broker, and the remedy at the controller with this address; `None` if it may. Nothing is
+    /// logged or counted.
+    pub(crate) fn explain_lockout(&self, controller: &str) -> Option<String> {
+        if self.allows_everything() {
+            return None;
+        }
+        let principal = &self.caller.principal;
+        let (cause, options) = match self
+            .find_rule(AclOperation::ClusterAction, AclResource::Cluster)
+        {
+            rule if rule.is_allowed() => return None,
+            MatchingRule::Entry(entry) => (
+                format!("The ACL \"{}\" locks out its user {principal}", ReadableAcl(entry)),
+                format!(
+                    "--remove --force --deny-principal {} --deny-host {} --operation {}{}",
+                    quote_shell_argument(&entry.principal),
+                    quote_shell_argument(&entry.host),
+                    if entry.operation == ALL { "All" } else { "ClusterAction" },
+                    if entry.pattern_type == LITERAL {
+                        ""
+                    } else {
+                        " --resource-pattern-type prefixed"
+                    }
+                ),
+            ),
+            _ => (
+                format!(
+                    "Its user {principal} is not in super.users, and no ACL allows it ClusterAction"
+                ),
+                format!(
+                    "--add --allow-principal {} --operation ClusterAction",
+                    quote_shell_argument(principal)
+                ),
+            ),
+        };
+        let text = format!(
+            "{cause}. If it is a broker of this cluster, run `kafka-acls.sh --bootstrap-controller {} {options} --cluster`, \
+             with the login of a super user as --command-config. Then start the broker.",
+            quote_shell_argument(controller)
+        );
+        Some(escape_line(&text).into_owned())
+    }
+}
