@@ -48,7 +48,9 @@ pub(super) async fn check_voter_addresses(quorum: Quorum, context: HttpContext) 
             is_same
         });
         for Voter { id, endpoints, .. } in voters {
-            checks.entry(id).or_insert(AddressChecks { endpoints, ..AddressChecks::default() });
+            checks
+                .entry(id)
+                .or_insert_with(|| AddressChecks { endpoints, ..AddressChecks::default() });
         }
         let rounds = checks.iter_mut().map(|(id, it)| it.run_round(*id, &quorum, findings));
         join_all(rounds).await;

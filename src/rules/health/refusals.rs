@@ -31,7 +31,8 @@ pub(crate) fn explain_denied_brokers(
         let caller = Caller { principal: fetch.principal.clone(), ..caller };
         let view = ReadContext { caller: &caller, ..*view };
         let address = voter_address(&view, view.settings.node_id).or_else(|| own_address(&view));
-        let address = address.map_or("HOST:PORT".to_owned(), |(host, port)| join(&host, port));
+        let address =
+            address.map_or_else(|| "HOST:PORT".to_owned(), |(host, port)| join(&host, port));
         RequestAuthorizer::of(&view, ApiKey::Fetch).explain_lockout(&address)
     })
 }
