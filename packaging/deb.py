@@ -6,6 +6,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import linking
+
 HERE = Path(__file__).resolve().parent
 CONFIGURATION = ["/etc/yakt/controller.properties", "/etc/default/yakt"]
 CONTROL = """\
@@ -14,7 +16,7 @@ Version: {version}
 Architecture: {architecture}
 Maintainer: The YAKt project <yakt@localhost>
 Installed-Size: {kib}
-Depends: adduser
+Depends: {dependencies}
 Section: net
 Priority: optional
 Description: Controller of an Apache Kafka cluster
@@ -65,7 +67,8 @@ def make(tree, package, version, architecture, made_at, fast):
         shutil.copyfile(HERE / "debian" / script, control / script)
         (control / script).chmod(0o755)
     (control / "conffiles").write_text("".join(f"{file}\n" for file in CONFIGURATION))
-    text = CONTROL.format(version=version, architecture=architecture, kib=size // 1024)
+    dependencies = ", ".join(["adduser", *linking.debian_dependencies(tree / "usr/bin/yakt")])
+    text = CONTROL.format(version=version, architecture=architecture, dependencies=dependencies, kib=size // 1024)
     (control / "control").write_text(text)
     for folder in [tree, *(it for it in tree.rglob("*") if it.is_dir())]:
         folder.chmod(0o755)

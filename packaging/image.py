@@ -37,11 +37,12 @@ def archive(members, made_at):
     return out.getvalue()
 
 
-def layer(program, notices):
-    """What the image holds."""
+def layer(program, libraries, notices):
+    """What the image holds. `libraries` has a file for each path."""
     files = {name: (0o644, text.encode()) for name, text in FILES.items()}
     files[OWN] = (0o644, (HERE / "image/server.properties").read_bytes())
     files["usr/bin/yakt"] = (0o755, program.read_bytes())
+    files |= {name: (0o755, library.read_bytes()) for name, library in libraries.items()}
     files["usr/share/doc/yakt/copyright"] = (0o644, notices.encode())
     # The group of all files is 0, with which OpenShift runs a user of any id.
     owned = {DATA: 0o770, MOUNTED: 0o755, SECRETS: 0o750}
@@ -53,9 +54,9 @@ def layer(program, notices):
     return sorted(members)
 
 
-def make(path, program, notices, name, architecture, made_at, fast):
+def make(path, program, libraries, notices, name, architecture, made_at, fast):
     """Writes the image, and gives back a line for each file in it."""
-    members = layer(program, notices)
+    members = layer(program, libraries, notices)
     plain = archive(members, made_at)
     packed = gzip.compress(plain, 1 if fast else 9, mtime=0)
     blobs = {}

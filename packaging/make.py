@@ -3,8 +3,6 @@
 import argparse
 import hashlib
 import os
-import platform
-import re
 import shutil
 import subprocess
 import sys
@@ -14,17 +12,19 @@ from pathlib import Path
 
 import deb
 import image
+import linking
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent
 # Debian's and the image's name of an architecture, and what Rust calls it.
 ARCHITECTURES = {"amd64": "x86_64", "arm64": "aarch64"}
-# The C libraries that a static program can hold, with the notices that it owes them.
+# The C library that a static program holds, with the notice that it owes.
 MUSL = ("musl (MIT) https://musl.libc.org", HERE / "notices/musl")
-GLIBC = (
-    "the GNU C Library (LGPL-2.1-or-later) https://www.gnu.org/software/libc",
-    Path("/usr/share/common-licenses/LGPL-2.1"),
-)
+# The same for the libraries that the image of any other program holds.
+SHARED_LIBRARIES = [
+    ("the GNU C Library (LGPL-2.1-or-later) https://www.gnu.org/software/libc", Path("/usr/share/common-licenses/LGPL-2.1")),
+    ("libgcc (GPL-3.0-or-later WITH GCC-exception-3.1) https://gcc.gnu.org", Path("/usr/share/common-licenses/GPL-3")),
+]
 
 
 def run(*command, **more):
@@ -35,46 +35,40 @@ def printed(*command):
     return run(*command, stdout=subprocess.PIPE).stdout
 
 
-def glibc_version() -> tuple[int, ...]:
-    return tuple(int(part) for part in re.findall(r"\d+", platform.libc_ver()[1])[:2])
-
-
 def build(rusts_name):
-    """The program for release, and the C library that is in it."""
-    targets = [(f"{rusts_name}-unknown-linux-musl", MUSL), (f"{rusts_name}-unknown-linux-gnu", GLIBC)]
+    """The program for release, and the C libraries that are in it: musl is linked statically, and glibc dynamically."""
+    targets = [(f"{rusts_name}-unknown-linux-musl", [MUSL]), (f"{rusts_name}-unknown-linux-gnu", [])]
     rustc = os.environ.get("RUSTC", "rustc")
     has = lambda target: Path(printed(rustc, "--print", "target-libdir", "--target", target).strip()).is_dir()
-    target, library = next((it for it in targets if has(it[0])), (None, None))
+    target, libraries = next((it for it in targets if has(it[0])), (None, None))
     if target is None:
         sys.exit(f"package: Rust cannot build for {rusts_name}: rustup target add {targets[0][0]}")
     variable = "CARGO_TARGET_" + target.upper().replace("-", "_")
     # Names of folders would make each machine's program another.
     home = os.environ.get("CARGO_HOME", str(Path.home() / ".cargo"))
-    flags = f"-C target-feature=+crt-static --remap-path-prefix={ROOT}=. --remap-path-prefix={home}=cargo"
-    if library is GLIBC and rusts_name == "x86_64" and glibc_version() >= (2, 36):
-        # One megabyte less. An older glibc would link such a program, but could not start it.
-        flags += " -C link-arg=-Wl,-z,pack-relative-relocs"
+    flags = f"--remap-path-prefix={ROOT}=. --remap-path-prefix={home}=cargo"
     environment = dict(os.environ)
     environment[variable + "_RUSTFLAGS"] = flags
     if rusts_name != os.uname().machine:
         environment.setdefault(variable + "_LINKER", f"{rusts_name}-linux-gnu-gcc")
     run("cargo", "build", "--profile", "dist", "--locked", "--bin", "yakt", "--target", target, cwd=ROOT, env=environment)
-    return ROOT / "target" / target / "dist" / "yakt", library
+    return ROOT / "target" / target / "dist" / "yakt", libraries
 
 
-def is_static(program):
-    """Whether the binary is static: its program headers name no interpreter."""
-    return "INTERP" not in printed("readelf", "--program-headers", "--wide", program)
-
-
-def notices(library):
-    """The notices that must accompany the program."""
+def notices(libraries):
+    """The notices that must accompany the program and these libraries."""
     text = (ROOT / "THIRD-PARTY-LICENSES").read_text()
-    if library:
-        name, notice = library
+    for name, notice in libraries:
         line = "=" * 80
         text += f"\n{line}\n{name}\n{line}\n\n{notice.read_text()}"
     return text
+
+
+def make_image(path, program, libraries, architecture, fast):
+    """Makes the image of a program with these static libraries. A dynamically linked one gets the libraries of this host."""
+    files = linking.libraries(program, ARCHITECTURES[architecture])
+    owed = notices([*libraries, *(SHARED_LIBRARIES if files else [])])
+    return image.make(path, program, files, owed, f"yakt:{version()}", architecture, made_at(), fast)
 
 
 def contents(package, notices, listings):
@@ -103,15 +97,18 @@ def main():
     parser.add_argument("--arch", choices=ARCHITECTURES, default="amd64")
     parser.add_argument("--binary", type=Path)
     parser.add_argument("--revision", default="1")
-    parser.add_argument("--trial", action="store_true", help="packs quickly, also what runs on this machine only")
+    parser.add_argument("--trial", action="store_true", help="packs quickly, with little compression")
     parser.add_argument("--to", type=Path, default=ROOT / "target/package")
     asked = parser.parse_args()
     is_of = version()
-    library = None
+    libraries = []
     program = asked.binary
     if program is None:
-        program, library = build(ARCHITECTURES[asked.arch])
-    owed = notices(library)
+        program, libraries = build(ARCHITECTURES[asked.arch])
+    if linking.has_static_glibc(program):
+        sys.exit(f"package: {program} is linked statically with glibc, and would crash in look-ups of host names on other "
+                 "hosts: leave out --binary, or build it without crt-static")
+    owed = notices(libraries)
     name = f"yakt_{is_of}_{asked.arch}"
     asked.to.mkdir(parents=True, exist_ok=True)
     # Manual pages and completions are the same for all, and told by the one that this machine can run.
@@ -126,21 +123,18 @@ def main():
         shutil.copyfile(program, alone)
         run("strip" if speaks == program else f"{ARCHITECTURES[asked.arch]}-linux-gnu-strip", alone)
         alone.chmod(0o755)
-        if not (is_static(alone) or asked.trial):
-            alone.unlink()
-            sys.exit(f"package: {program} needs the C library of the machine that it was built on, which the image does not "
-                     "have: leave out --binary, or build it with RUSTFLAGS='-C target-feature=+crt-static' and --target")
         package = asked.to / f"yakt_{is_of}-{asked.revision}_{asked.arch}.deb"
         tree = Path(folder) / "tree"
         deb.lay_out(tree, alone, speaks, owed)
         deb.make(tree, package, f"{is_of}-{asked.revision}", asked.arch, made_at(), asked.trial)
         container = asked.to / f"{name}.oci.tar"
-        files = image.make(container, alone, owed, f"yakt:{is_of}", asked.arch, made_at(), asked.trial)
+        files = make_image(container, alone, libraries, asked.arch, asked.trial)
         in_package = printed("dpkg-deb", "--contents", package).splitlines()
-    static = "static" if is_static(alone) else "for trials on the machine that it was built on"
+    glibc_version = linking.glibc_version_needed(alone)
+    needs = f"for glibc {glibc_version} or later" if glibc_version else "static"
     listing = asked.to / f"{name}.contents"
     listings = [(package.name, in_package), (container.name, files)]
-    listing.write_text(contents(f"YAKt {is_of} for {asked.arch}, {static}", owed, listings))
+    listing.write_text(contents(f"YAKt {is_of} for {asked.arch}, {needs}", owed, listings))
     made = [alone, package, container, listing]
     sums = [f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n" for file in made]
     (asked.to / f"{name}.sha256").write_text("".join(sums))

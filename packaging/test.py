@@ -1,7 +1,7 @@
 """Tries the packages where people have them: see scripts/package --help.
 
-Everything runs in mount, network and process namespaces of its own, which end with it. The package is installed into a
-Debian system: one that debootstrap makes, or (--quick) this machine's own below an overlay that is thrown away.
+Everything runs in mount, network and process namespaces of its own, which end with it. The package is installed into
+Debian systems that debootstrap makes, or (--quick) this machine's own below an overlay that is thrown away.
 """
 
 import argparse
@@ -18,9 +18,9 @@ import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
-import image
+import linking
 import make
-from machine import TIMEOUT_S, end_all, give_devices, holds, is_well, mount, must, overlay, run, start, wait
+from machine import TIMEOUT_S, System, end_all, give_devices, holds, is_well, mount, must, overlay, run, start, wait
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent
@@ -28,8 +28,16 @@ INSIDE = "YAKT_PACKAGE_TEST"
 # Without the work that other packages would have of it: manual pages are indexed for a while.
 DPKG = ["dpkg", "--no-triggers", "--force-unsafe-io"]
 PROMTOOL = ROOT / "target/compat/promtool"
-# A small Debian, from its packages.
-DEBIAN = ROOT / "target/package/debian"
+# Small systems from Debian's packages. Each folder ends with the name of its release.
+DEBIAN = {"Debian 12": ROOT / "target/package/debian-bookworm", "Debian 13": ROOT / "target/package/debian-trixie"}
+DEBIAN_PACKAGES = "adduser,systemd-sysv,dbus,libnss-myhostname,libnss-resolve,libnss-mdns"
+# The line `hosts` of nsswitch.conf, as distributions have it.
+HOST_SOURCES = [
+    "files dns",
+    "files dns myhostname",
+    "files resolve [!UNAVAIL=return] dns",
+    "files mdns4_minimal [NOTFOUND=return] dns",
+]
 
 
 # What is upgraded from: no release ever had this number.
@@ -166,14 +174,14 @@ def what_prometheus_says(folder, program):
     assert node.wait(TIMEOUT_S) == 0
 
 
-def as_a_service(folder, first, second):
+def as_a_service(folder, debian, first, second):
     """The life of the package in a Debian that systemd runs: packaging/trial/trial.sh. What it says is judged here."""
-    inside = folder / "trial"
+    inside = folder / f"trial-{debian.name}"
     inside.mkdir()
     for file, name in [(first, "first.deb"), (second, "second.deb"), (HERE / "trial/trial.sh", "trial.sh")]:
         shutil.copy(file, inside / name)
     boot = ["systemd-nspawn", "--quiet", "--register=no", "--keep-unit", "--volatile=overlay", "--private-network"]
-    boot += [f"--directory={DEBIAN}", f"--bind={inside}:/packages"]
+    boot += [f"--directory={debian}", f"--bind={inside}:/packages"]
     boot += [f"--bind-ro={HERE}/trial/trial.service:/etc/systemd/system/trial.service"]
     status, said = run("timeout", 180, *boot, "--boot", "systemd.wants=trial.service")
     log = inside / "said"
@@ -228,11 +236,83 @@ def a_full_data_disk(folder: Path, program: Path) -> None:
     runs_until(is_well)
 
 
-def a_linked_program(folder: Path) -> None:
-    """A program that needs this machine's C library would not start in the image."""
-    status, said = run(sys.executable, HERE / "make.py", "--to", folder / "linked", "--binary", "/bin/true")
-    assert status != 0 and not list((folder / "linked").iterdir()), said
-    holds("a linked program", said, "needs the C library of the machine")
+def a_full_ext4_disk(folder: Path, program: Path) -> None:
+    """ext4 reports free blocks that it gives to nobody, and others that it gives only to the real root."""
+    disk, file = folder / "ext4", folder / "ext4.properties"
+    disk.mkdir()
+    file.write_text((HERE / "controller.properties").read_text() + f"log.dirs={disk}/data\n")
+    if run("losetup", "--find")[0] != 0:
+        print("skipped: a full ext4 disk, for there is no loop device")
+        return
+    user = ["setpriv", "--reuid", "1000", "--regid", "1000", "--clear-groups"]
+    folder.chmod(0o755)
+    for name, owner, as_user in [("root", 0, []), ("rootless", 1000, [*user, "unshare", "--map-root-user"])]:
+        device = folder / f"{name}.ext4"
+        must("truncate", "--size", "8G", device)
+        must("mkfs.ext4", "-q", "-E", f"nodiscard,lazy_journal_init=1,root_owner={owner}:{owner}", device)
+        mount("-o", "loop,noinit_itable", device, disk)
+        status = lambda: run(program, "status", "127.0.0.1:9093")
+        node = start(folder / "ext4.log", *as_user, program, "run", file)
+        wait("the node", status, is_well)
+        wait("its reserve", (disk / "data/raft/disk-reserve").exists, bool)
+        stop(node)
+        fill = "for size in 1G 64M 4M 256K 4K; do while fallocate -l $size $0/other$((n += 1)); do :; done; done"
+        run(*as_user, "sh", "-c", fill, disk)
+        node = start(folder / "ext4.log", *as_user, program, "run", file)
+        wait(f"the node of {name} on a full disk", status, lambda answer: "short of disk space" in answer[1])
+        stop(node)
+        must("umount", disk)
+        device.unlink()
+
+
+def static_glibc(folder: Path) -> None:
+    """No package is made of a program that would crash in the modules of other hosts."""
+    source = '#include <netdb.h>\nint main(void) { struct addrinfo *found; return getaddrinfo("c1", 0, 0, &found); }'
+    must("cc", "-static", "-x", "c", "-o", folder / "static", "-", input=source)
+    status, said = run(sys.executable, HERE / "make.py", "--to", folder / "refused", "--binary", folder / "static")
+    assert status != 0 and not (folder / "refused").exists(), said
+    holds("static glibc", said, "is linked statically with glibc")
+
+
+def without_dns(log: Path, root: Path, command: Callable[..., list[str]], **options: object) -> set[str]:
+    """A controller on the host c1 keeps running while no name server answers, whichever modules nsswitch.conf names. Returns
+    the modules that it has loaded. `command` gives the command line of yakt with some arguments."""
+    (root / "etc/resolv.conf").unlink(missing_ok=True)
+    (root / "etc/resolv.conf").write_text("nameserver 127.0.0.1\n")
+    (root / "etc/hosts").write_text("127.0.0.1 localhost\n")
+    keys = ["node.id=1", "listeners=CONTROLLER://:9093", "log.dirs=/tmp/without-dns", "controller.quorum.auto.join.enable=true"]
+    keys += ["controller.quorum.bootstrap.servers=c1:9093,c2:9093"]
+    modules = set()
+    for sources in HOST_SOURCES:
+        (root / "etc/nsswitch.conf").write_text(f"passwd: files\ngroup: files\nhosts: {sources}\n")
+        log.write_text("")
+        node = start(log, *command("run", "--cluster-id=names", *(f"--override={key}" for key in keys)), **options)
+        has_looked_up = lambda text, node=node: "c2:9093 cannot be reached" in text or node.poll() is not None
+        wait(f"a look-up with {sources}", log.read_text, has_looked_up)
+        for host in ["c1", "c2"]:
+            status, said = run(*command("status", f"{host}:9093"), **options)
+            assert status in (1, 2), f"yakt status {host} with {sources}: status {status}\n{said}"
+        assert node.poll() is None, f"the node has ended with {sources}: status {node.returncode}"
+        modules |= set(re.findall(r"libnss_(\w+)\.so", Path(f"/proc/{node.pid}/maps").read_text()))
+        stop(node)
+    return modules
+
+
+def the_package_without_dns(folder: Path, system: System, package: Path, has_modules: bool) -> None:
+    shutil.copy(package, system.root / "tmp")
+    system.must(*DPKG, "--install", f"/tmp/{package.name}")
+    modules = without_dns(folder / "names.log", system.root, lambda *words: system.command("yakt", *words))
+    if has_modules and linking.interpreter(system.root / "usr/bin/yakt"):
+        assert modules >= {"myhostname", "resolve", "mdns4_minimal"}, f"only {modules} were loaded"
+
+
+def the_image_without_dns(folder: Path, image: Path) -> None:
+    """Also with the nsswitch.conf of a host, whose modules the image lacks."""
+    root = folder / "image-without-dns"
+    unpacked(image, root)
+    (root / "dev").mkdir()
+    give_devices(root)
+    without_dns(folder / "names.log", root, lambda *words: ["chroot", "--userspec=1000:1000", root, "/usr/bin/yakt", *words])
 
 
 def unpacked(image, folder):
@@ -250,20 +330,12 @@ def unpacked(image, folder):
         return json.loads(read(at(manifest["config"])))["config"]
 
 
-def is_linked(root):
-    return "INTERP" in must("readelf", "--program-headers", root / "usr/bin/yakt")
-
-
 def the_image(folder, image):
     """Its entry point, as its user, over files that cannot be written: as it is, by variables, by a mounted file."""
     root = folder / "image"
     config = unpacked(image, root)
     assert config["User"] == "1000", "runAsNonRoot takes no name"
     data = config["WorkingDir"]
-    for library in re.findall(r"(/\S+) \(0x", must("ldd", root / "usr/bin/yakt") if is_linked(root) else ""):
-        # A program for tests need not be static.
-        (root / library[1:]).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(library, root / library[1:])
     mount("--bind", root, root)
     # As every engine does.
     (root / "dev").mkdir()
@@ -331,6 +403,7 @@ def the_image(folder, image):
 def inside(asked):
     must("mount", "--make-rprivate", "/")
     must("ip", "link", "set", "lo", "up")
+    must("hostname", "c1")
     folder = Path(os.environ[INSIDE])
     made = folder / "made"
     # Not as small as it could be, and quick.
@@ -341,27 +414,33 @@ def inside(asked):
     before = of_before(package, folder)
 
     def same_bytes():
-        again, name = folder / "again.tar", f"yakt:{make.version()}"
-        image.make(again, program, make.notices(None), name, "amd64", make.made_at(), True)
+        again = folder / "again.tar"
+        make.make_image(again, program, [], "amd64", True)
         assert again.read_bytes() == container.read_bytes(), "the same program makes the same image"
         must("sha256sum", "--check", "--quiet", next(made.glob("*.sha256")).name, cwd=made)
 
-    def installed():
-        below = "/" if asked.quick else DEBIAN
-        the_package(folder, overlay(folder / "system", "1g", below), before, package)
+    def system(name: str, below: Path) -> System:
+        return overlay(folder / f"{name}-{below.name}", "1g", below)
 
-    tests = [same_bytes, installed]
-    tests += [lambda: a_full_disk(folder, package)]
-    tests += [lambda: the_image(folder, container)]
-    tests += [lambda: what_prometheus_says(folder, program)]
-    names = ["the same bytes", "the package", "a full disk", "the image", "Prometheus"]
-    tests += [lambda: a_full_data_disk(folder, program), lambda: a_linked_program(folder)]
-    names += ["a full data disk", "a linked program"]
-    if not asked.quick:
-        tests += [lambda: as_a_service(folder, before, package)]
-        names += ["the service"]
+    tests = {
+        "the same bytes": same_bytes,
+        "a full disk": lambda: a_full_disk(folder, package),
+        "the image": lambda: the_image(folder, container),
+        "the image without DNS": lambda: the_image_without_dns(folder, container),
+        "Prometheus": lambda: what_prometheus_says(folder, program),
+        "a full data disk": lambda: a_full_data_disk(folder, program),
+        "a full ext4 disk": lambda: a_full_ext4_disk(folder, program),
+        "static glibc": lambda: static_glibc(folder),
+    }
+    for name, below in ({"this host": Path("/")} if asked.quick else DEBIAN).items():
+        tests[f"the package on {name}"] = lambda below=below: the_package(folder, system("life", below), before, package)
+        tests[f"the package on {name} without DNS"] = lambda below=below: the_package_without_dns(
+            folder, system("names", below), package, not asked.quick
+        )
+        if not asked.quick:
+            tests[f"the service on {name}"] = lambda below=below: as_a_service(folder, below, before, package)
     failed = 0
-    for name, test in zip(names, tests):
+    for name, test in tests.items():
         begun = time.monotonic()
         try:
             test()
@@ -376,6 +455,15 @@ def inside(asked):
     return 1 if failed else 0
 
 
+def make_debian(root: Path) -> None:
+    lacking = [tool for tool in ["debootstrap", "systemd-nspawn"] if shutil.which(tool) is None]
+    if lacking:
+        sys.exit(f"package: the test needs {' and '.join(lacking)}: packages debootstrap and systemd-container")
+    shutil.rmtree(root, ignore_errors=True)
+    must("debootstrap", "--variant=minbase", f"--include={DEBIAN_PACKAGES}", root.name.partition("-")[2], root)
+    (root / "made").touch()
+
+
 def main():
     parser = argparse.ArgumentParser(prog="scripts/package --test")
     parser.add_argument("--quick", action="store_true")
@@ -385,17 +473,13 @@ def main():
         sys.exit(inside(asked))
     if os.geteuid() != 0:
         sys.exit("package: the test needs root, for file systems of its own")
-    if not asked.quick and not (DEBIAN / "made").exists():
-        lacking = [tool for tool in ["debootstrap", "systemd-nspawn"] if shutil.which(tool) is None]
-        if lacking:
-            sys.exit(f"package: the test needs {' and '.join(lacking)}: packages debootstrap and systemd-container")
-        shutil.rmtree(DEBIAN, ignore_errors=True)
-        must("debootstrap", "--variant=minbase", "--include=adduser,systemd-sysv", "stable", DEBIAN)
-        (DEBIAN / "made").touch()
+    for root in [] if asked.quick else DEBIAN.values():
+        if not (root / "made").exists():
+            make_debian(root)
     # There is no network later on.
     binary = asked.binary or make.build(os.uname().machine)[0]
     # Its processes and mounts are isolated, and end with it. Only then is the folder removed.
-    alone = ["unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc", "--kill-child"]
+    alone = ["unshare", "--mount", "--net", "--uts", "--pid", "--fork", "--mount-proc", "--kill-child"]
     with tempfile.TemporaryDirectory() as folder:
         variables = os.environ | {INSIDE: folder}
         again = [sys.executable, __file__, "--binary", binary.absolute(), *(["--quick"] if asked.quick else [])]

@@ -9,4 +9,6 @@ USER root
 RUN cd /opt/kafka && for script in run liveness readiness; do mv kafka_$script.sh strimzi_kafka_$script.sh; done
 COPY --chmod=0755 kafka_run.sh kafka_liveness.sh kafka_readiness.sh yakt_health.sh /opt/kafka/
 COPY --from=yakt --chmod=0755 yakt /opt/yakt/yakt
+# Fails if the binary needs a newer glibc than the image has.
+RUN /opt/yakt/yakt --version
 USER 1001

@@ -61,21 +61,17 @@ def load_image(name: str, *options: object) -> Path:
 
 
 def build_packages() -> Path:
-    """Returns the folder with the packages of the static binary, or of the one in $YAKT."""
+    """Returns the folder with the packages of a release build, or of the one in $YAKT."""
     options = ["--binary", os.environ["YAKT"], "--trial"] if os.environ.get("YAKT") else []
     call(REPOSITORY / "scripts/package", "--arch", ARCHITECTURE, "--to", STATE / "package", *options)
     return STATE / "package"
 
 
 def load_yakt() -> str:
-    """Loads the packaged image, and returns its name. A binary in $YAKT that is not static gets its libraries."""
-    binary = os.environ.get("YAKT")
+    """Loads the packaged image, and returns its name."""
     (image,) = build_packages().glob("*.oci.tar")
     name = f"yakt:{image.name.split('_')[1]}"
-    if binary and "INTERP" in subprocess.check_output(["readelf", "--program-headers", binary], text=True):
-        load_image(name, "--base", image, "--libraries-of", binary)
-    else:
-        call(HERE / "cluster.sh", "load", image)
+    call(HERE / "cluster.sh", "load", image)
     return name
 
 
