@@ -512,7 +512,9 @@ impl HealthMonitor {
         let bytes = |bytes: i64| u64::try_from(bytes).ok().filter(|bytes| *bytes > 0);
         let condition = NodeCondition {
             node_id: self.settings.node_id.0,
-            disk_free_bytes: bytes(self.metrics.disk_free_bytes.get()),
+            // 0 means "not measured" only while the size is unknown, too.
+            disk_free_bytes: bytes(self.metrics.disk_free_bytes.get())
+                .or_else(|| bytes(self.metrics.disk_size_bytes.get()).map(|_| 0)),
             disk_size_bytes: bytes(self.metrics.disk_size_bytes.get()),
             certificate_ends_ms: self.metrics.certificate_ends_ms.get(),
             old_controller_leads: self.metrics.old_controllers_active.get() > 0,

@@ -29,12 +29,19 @@ pub(super) fn make_space_for_start(directory: &Path) -> anyhow::Result<()> {
             released_bytes >> 20
         );
     }
-    check_free_space(directory)
+    check_free_space(directory)?;
+    if DiskSpace::from_directory(directory).is_some_and(|space| space.free_bytes < FULL_BYTES) {
+        tracing::warn!(
+            "the disk of {} is full, except for blocks that are reserved for root. Free space on the disk",
+            directory.display()
+        );
+    }
+    Ok(())
 }
 
-/// Fails if a node cannot start on this disk, even with its reserve.
+/// Fails if a node cannot start on this disk, even with its reserve. Root may try while blocks are left that only root can use.
 pub(crate) fn check_free_space(directory: &Path) -> anyhow::Result<()> {
-    if let Some(DiskSpace { free_bytes, .. }) = DiskSpace::from_directory(directory) {
+    if let Some(free_bytes) = DiskSpace::writable_bytes_max(directory) {
         ensure!(
             free_bytes.saturating_add(DiskReserve::of(directory).bytes()) >= FULL_BYTES,
             "the disk of {} is full: {} KiB are left. Free space on it, and start the node again",

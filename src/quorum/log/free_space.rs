@@ -25,7 +25,8 @@ const START_BYTES_MIN: u64 = 8 << 20;
 /// The space on a disk.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiskSpace {
-    /// Bytes that this user can still write.
+    /// Bytes that an ordinary user can still write. Root may have more, but the disk does not say how many: ext4 reports blocks
+    /// as free that it gives to no file, and root of a user namespace is an ordinary user.
     pub(crate) free_bytes: u64,
     pub(crate) total_bytes: u64,
 }
@@ -34,9 +35,15 @@ impl DiskSpace {
     /// Of the disk with this directory; `None`: unknown.
     pub(crate) fn from_directory(directory: &Path) -> Option<Self> {
         let disk = environment::file_system_usage(directory).ok()?;
-        let free_bytes = if geteuid().is_root() { disk.f_bfree } else { disk.f_bavail };
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-        Some(Self { free_bytes: bytes(free_bytes), total_bytes: bytes(disk.f_blocks) })
+        Some(Self { free_bytes: bytes(disk.f_bavail), total_bytes: bytes(disk.f_blocks) })
+    }
+
+    /// Most bytes that this user may still be able to write on the disk with this directory; `None`: unknown.
+    pub(crate) fn writable_bytes_max(directory: &Path) -> Option<u64> {
+        let disk = environment::file_system_usage(directory).ok()?;
+        let blocks = if geteuid().is_root() { disk.f_bfree } else { disk.f_bavail };
+        Some(blocks.saturating_mul(disk.f_frsize))
     }
 
     /// The size of the reserve, if one is needed and leaves more space than it takes.
