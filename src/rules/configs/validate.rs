@@ -24,7 +24,7 @@ pub fn resource(
         ConfigKind::Topic => topic::validate_topic_config(name, old_config, new_config, layers),
         ConfigKind::Broker => check_broker_name(name),
         ConfigKind::ClientMetrics => client_metrics::validate_client_metrics(name, new_config),
-        ConfigKind::Group => group::validate_group_config(name, new_config, layers),
+        ConfigKind::Group => group::validate_group_config(name, old_config, new_config, layers),
     }
 }
 
@@ -42,6 +42,13 @@ fn check_broker_name(name: &str) -> Result<(), Refusal> {
         Ok(_) if name.len() <= BROKER_NAME_BYTES_MAX => Ok(()),
         _ => Err(invalid_request("Unable to parse broker name as a base 10 number.")),
     }
+}
+
+/// The keys that a change adds, or whose values it alters.
+fn changed_config<'a>(old_config: &Overrides<'_>, new_config: &Overrides<'a>) -> Overrides<'a> {
+    let mut changed_config = new_config.clone();
+    changed_config.retain(|key, value| old_config.get(key).copied() != Some(*value));
+    changed_config
 }
 
 /// Parses every value. `unknown_key_error` creates the refusal for a key that is not in the table.

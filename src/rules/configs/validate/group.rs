@@ -1,7 +1,9 @@
 //! Checks groups: their values must be within the limits in the brokers' configuration
 //! (`GroupConfig.validate`, 4.4.0).
+//!
+//! As for topics, only what the change affects is checked: a limit may have changed since another value was stored.
 
-use super::{check_values, numeric_broker_config, resolve_number};
+use super::{changed_config, check_values, numeric_broker_config, resolve_number};
 use crate::refusal::{Refusal, invalid_config, invalid_request};
 use crate::rules::config_keys::GROUP;
 use crate::rules::configs::{ConfigLayers, Overrides};
@@ -9,35 +11,37 @@ use crate::rules::configs::{ConfigLayers, Overrides};
 /// Checks the name, each value, and the values against the brokers' limits and each other.
 pub(super) fn validate_group_config(
     name: &str,
+    old_config: &Overrides<'_>,
     new_config: &Overrides<'_>,
     layers: &ConfigLayers<'_>,
 ) -> Result<(), Refusal> {
     if name.is_empty() {
         return Err(invalid_request("Default group resources are not allowed."));
     }
-    check_values(GROUP, new_config, |name| {
+    let changes = changed_config(old_config, new_config);
+    check_values(GROUP, &changes, |name| {
         invalid_config(format!("Unknown group config name: {name}"))
     })?;
-    for key in RANGE_KEYS.iter().filter(|key| new_config.contains_key(**key)) {
-        check_range(key, new_config, layers)?;
+    for key in RANGE_KEYS.iter().filter(|key| changes.contains_key(**key)) {
+        check_range(key, &changes, layers)?;
     }
-    for (key, bound) in UPPER_BOUNDS.iter().filter(|(key, _)| new_config.contains_key(key)) {
+    for (key, bound) in UPPER_BOUNDS.iter().filter(|(key, _)| changes.contains_key(key)) {
         let bound = numeric_broker_config(bound, layers);
-        if resolve_number(GROUP, key, new_config, layers) > bound {
+        if resolve_number(GROUP, key, &changes, layers) > bound {
             return Err(invalid_config(format!("{key} must be less than or equal to {bound}")));
         }
     }
-    for (key, bound) in LOWER_BOUNDS.iter().filter(|(key, _)| new_config.contains_key(key)) {
+    for (key, bound) in LOWER_BOUNDS.iter().filter(|(key, _)| changes.contains_key(key)) {
         let bound = numeric_broker_config(bound, layers);
-        if resolve_number(GROUP, key, new_config, layers) < bound {
+        if resolve_number(GROUP, key, &changes, layers) < bound {
             return Err(invalid_config(format!("{key} must be greater than or equal to {bound}")));
         }
     }
-    check_assignor(new_config, layers)?;
+    check_assignor(&changes, layers)?;
     for protocol in ["consumer", "share", "streams"] {
-        check_session_timeout(protocol, new_config, layers)?;
+        check_session_timeout(protocol, old_config, new_config, layers)?;
     }
-    match new_config.get("errors.deadletterqueue.topic.name") {
+    match changes.get("errors.deadletterqueue.topic.name") {
         Some(topic) if topic.trim().starts_with("__") => Err(invalid_config(
             "errors.deadletterqueue.topic.name: DLQ topic name must not start with '__'",
         )),
@@ -109,9 +113,10 @@ fn check_assignor(new_config: &Overrides<'_>, layers: &ConfigLayers<'_>) -> Resu
     )))
 }
 
-/// Checked only if the group sets one of the two. The other value then comes from the brokers' configuration.
+/// Checked only if the group sets one of the two, and one of them changes. The other value then comes from the brokers' configuration.
 fn check_session_timeout(
     protocol: &str,
+    old_config: &Overrides<'_>,
     new_config: &Overrides<'_>,
     layers: &ConfigLayers<'_>,
 ) -> Result<(), Refusal> {
@@ -119,7 +124,11 @@ fn check_session_timeout(
     let heartbeat = format!("{protocol}.heartbeat.interval.ms");
     let is_set = [&session, &heartbeat].iter().any(|key| new_config.contains_key(key.as_str()));
     let number = |key: &str| resolve_number(GROUP, key, new_config, layers);
-    if is_set && number(&session) <= number(&heartbeat) {
+    let is_changed = |key: &str| old_config.get(key) != new_config.get(key);
+    if is_set
+        && (is_changed(&session) || is_changed(&heartbeat))
+        && number(&session) <= number(&heartbeat)
+    {
         return Err(invalid_config(format!("{session} must be greater than {heartbeat}")));
     }
     Ok(())

@@ -207,3 +207,22 @@ fn group_configs_are_validated() {
         check(settings, Some((InvalidConfig, text)));
     }
 }
+
+#[test]
+fn group_value_outside_of_new_limits_does_not_block_other_keys() {
+    let check = |settings: &str, expected: Expected<'_>| {
+        assert_validation(ConfigKind::Group, "g", settings, expected)
+    };
+    let key = "share.record.lock.duration.ms";
+    let stale = format!("was:{key}=20000 file:group.share.min.record.lock.duration.ms=25000");
+    check(&format!("{stale} {key}=20000 share.auto.offset.reset=earliest"), None);
+    check(&format!("{stale} {key}=21000"), Some((InvalidConfig, "must be in the range 25000")));
+    let key = "consumer.session.timeout.ms";
+    let stale =
+        format!("was:{key}=45000 {key}=45000 file:group.consumer.heartbeat.interval.ms=50000");
+    check(&format!("{stale} share.auto.offset.reset=earliest"), None);
+    check(
+        &format!("{stale} was:consumer.heartbeat.interval.ms=5000"),
+        Some((InvalidConfig, "must be greater than")),
+    );
+}

@@ -3,7 +3,7 @@
 //! Kafka checks all values at every change. YAKt checks only what the change affects: ZooKeeper or an older release may
 //! have stored a value that is invalid now, and it must not prevent a throttle or a shorter retention.
 
-use super::{check_values, is_true, resolve_number};
+use super::{changed_config, check_values, is_true, resolve_number};
 use crate::refusal::{Refusal, invalid_config, invalid_request};
 use crate::rules::config_keys::{TOPIC, find};
 use crate::rules::configs::{ConfigLayers, Overrides};
@@ -20,9 +20,7 @@ pub(super) fn validate_topic_config(
         return Err(invalid_request("Default topic resources are not allowed."));
     }
     check_topic_name(name)?;
-    let mut changed_config = new_config.clone();
-    changed_config.retain(|key, value| old_config.get(key).copied() != Some(*value));
-    check_values(layers.topic_keys(), &changed_config, |name| {
+    check_values(layers.topic_keys(), &changed_config(old_config, new_config), |name| {
         invalid_config(format!("Unknown topic config name: {name}"))
     })?;
     let number = |name: &str| resolve_number(TOPIC, name, new_config, layers);
