@@ -178,6 +178,11 @@ impl Tls {
         })
     }
 
+    /// Whether a server must have a certificate for its host name.
+    pub(crate) fn checks_host_name(&self) -> bool {
+        self.active_config().tls_settings.checks_host_name
+    }
+
     /// Whether this is the public key of this node's certificate.
     pub fn is_own_key(&self, public_key: &[u8]) -> bool {
         self.active_config().key_store.as_ref().is_some_and(|key_store| {

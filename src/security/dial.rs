@@ -21,6 +21,7 @@ use crate::sasl::{SaslClient, SaslClientStep};
 use crate::settings::listeners::join;
 use crate::sockets::{self, ConnectionStream};
 use crate::time_and_random::secure_random_bytes;
+use crate::tls::Tls;
 
 /// Time limit for TLS, which takes up to two round trips, and for each request of the login. A longer limit of the caller
 /// for the connection applies to these steps, too.
@@ -44,6 +45,16 @@ pub(super) async fn connect_and_authenticate(
     let Endpoint { host, port, .. } = endpoint;
     let started_at = Instant::now();
     let socket = connect_to_host(resolver, (host, *port), address, connect_timeout).await;
+    // After the connection, because a refused one shows that a process has ended.
+    let socket = socket.and_then(|socket| {
+        ensure!(
+            !(reveals_secret_to_any_server(security) && resolver.is_missing(host)),
+            io::Error::other(
+                "its name no longer exists, so its last address gets no password or token"
+            )
+        );
+        Ok(socket)
+    });
     let mut socket = socket.with_context(|| format!("{} cannot be reached", join(host, *port)))?;
     if let Some(own_host) = own_host {
         socket = reconnect_from_own_host(socket, started_at.elapsed(), own_host, resolver).await;
@@ -62,6 +73,12 @@ pub(super) async fn connect_and_authenticate(
     let step_timeout = connect_timeout.max(STEP_TIMEOUT);
     let stream = authenticate_stream(security, host, socket, login, step_timeout).await;
     stream.with_context(|| format!("{} refuses this node", join(host, *port)))
+}
+
+/// Whether the login sends a password or a token to a server that has not proved its host name.
+fn reveals_secret_to_any_server(security: &ListenerSecurity) -> bool {
+    security.sasl.as_ref().is_some_and(|keys| keys.outbound.is_some() && !keys.logs_in_by_scram())
+        && !security.tls.as_ref().is_some_and(Tls::checks_host_name)
 }
 
 async fn authenticate_stream(

@@ -2,7 +2,8 @@
 //!
 //! The names of the other controllers are *watched*: they are resolved before a connection needs them, and again every
 //! few seconds. Their last addresses stay in use while look-ups are slow or fail, so an election does not depend on
-//! DNS. An outdated address does no harm, because each request between controllers names its receiver.
+//! DNS. An outdated address does no harm, because each request between controllers names its receiver. Only the login
+//! comes before the requests: see [`NameResolver::is_missing`].
 //!
 //! A broker or an identity provider does not prove its identity like that. So a connection to any other name waits for a
 //! look-up, whose result is not kept.
@@ -67,6 +68,8 @@ struct HostState {
     is_watched: bool,
     /// The result of the last look-up that succeeded.
     addresses: Vec<SocketAddr>,
+    /// Whether the name was reported missing since then.
+    is_missing: bool,
     is_resolving: bool,
     /// When the running look-up began, or else the last one.
     lookup_started_at: Option<Instant>,
@@ -217,6 +220,11 @@ impl NameResolver {
         lock(&self.0.hosts).get(host)?.borrow().lookup_error().map(str::to_owned)
     }
 
+    /// Whether a watched name has ceased to exist. Its last addresses may belong to others now, as those of a deleted pod do.
+    pub(super) fn is_missing(&self, host: &str) -> bool {
+        lock(&self.0.hosts).get(host).is_some_and(|state| state.borrow().is_missing)
+    }
+
     /// The caller holds the lock of the hosts.
     fn start_lookup_if_due(
         &self,
@@ -275,7 +283,7 @@ impl HostState {
             }
             Ok(mut addresses) => {
                 addresses.truncate(ADDRESSES_MAX);
-                self.addresses = addresses;
+                (self.addresses, self.is_missing) = (addresses, false);
                 (duration >= SLOW_LOOKUP_TIME).then_some(LookupFault::Slow(duration))
             }
             Err(text) if MISSING_NAME_TEXTS.iter().any(|known_text| text.contains(known_text)) => {
@@ -284,6 +292,7 @@ impl HostState {
             Err(text) => Some(LookupFault::Failed(text)),
         };
         let is_missing = |fault: &LookupFault| matches!(fault, LookupFault::Missing(_));
+        self.is_missing |= fault.as_ref().is_some_and(is_missing);
         self.fault = fault.zip(self.lookup_started_at).map(|(fault, started_at)| {
             let earlier =
                 self.fault.take().filter(|(last, _)| is_missing(last) == is_missing(&fault));

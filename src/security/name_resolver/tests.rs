@@ -191,3 +191,47 @@ async fn crash_is_seen_without_dns_and_moved_host_is_found_without_periodic_refr
     test.answer(Ok("127.0.55.2")).await;
     assert_eq!(connect().await.unwrap().peer_addr().unwrap().ip().to_string(), "127.0.55.2");
 }
+
+#[tokio::test]
+async fn password_is_not_sent_to_the_last_address_of_a_missing_name() {
+    use tokio::io::AsyncReadExt;
+
+    use crate::ids::Endpoint;
+    use crate::security::{ConnectionSecurity, dial};
+    use crate::settings::{listener_security, parse_properties};
+
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let endpoint = Endpoint { name: "CLIENT".to_owned(), host: HOST.to_owned(), port };
+    let mut test = TestResolver::new();
+    let plain = ("PLAIN", "plain.PlainLoginModule");
+    for (answer, (mechanism, module), expects_login) in [
+        (Ok("127.0.0.1"), plain, true),
+        (Err(FAILURE), plain, true),
+        (Err(MISSING), plain, false),
+        (Err(FAILURE), plain, false),
+        (Err(MISSING), ("SCRAM-SHA-256", "scram.ScramLoginModule"), true),
+        (Ok("127.0.0.1"), plain, true),
+    ] {
+        test.refresh(answer).await;
+        let text = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism={mechanism}\n\
+             sasl.jaas.config=org.apache.kafka.common.security.{module} required username=\"a\" password=\"b\";"
+        );
+        let properties = parse_properties(text.as_bytes()).unwrap();
+        let (name, keys) = listener_security::of_client(&properties).unwrap();
+        let security = ConnectionSecurity::to_dial(name, &keys).unwrap().at("");
+        let client = dial::connect_and_authenticate(
+            &security,
+            &test.resolver,
+            &endpoint,
+            None,
+            WAIT_TIMEOUT,
+        );
+        let server = async { listener.accept().await.unwrap().0.read_u8().await.is_ok() };
+        let (result, has_login_begun) = tokio::join!(client, server);
+        assert_eq!(has_login_begun, expects_login, "{answer:?} {mechanism}");
+        let error = format!("{:#}", result.err().unwrap());
+        assert_eq!(error.contains("its name no longer exists"), !expects_login, "{error}");
+    }
+}
