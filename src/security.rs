@@ -87,6 +87,14 @@ pub struct ListenerSecurity {
     pub token_validator: TokenValidator,
 }
 
+/// When the certificate of a listener ceases to be accepted.
+pub(crate) struct CertificateExpiry<'a> {
+    pub(crate) ends_at: Millis,
+    pub(crate) listener: &'a str,
+    /// The subject of the authority that expires then; `None`: the certificate itself does.
+    pub(crate) authority: Option<String>,
+}
+
 /// An issuer whose tokens a listener accepts.
 pub struct TokenIssuer {
     /// The rules for its tokens.
@@ -293,6 +301,25 @@ impl ConnectionSecurity {
     /// When the first of this node's certificates expires, and its listener.
     pub fn ends_at(&self) -> Option<(Millis, &str)> {
         self.certificates().filter_map(|(name, tls)| Some((tls.ends_at()?, name))).min()
+    }
+
+    /// The same, including the authorities of these certificates.
+    pub(crate) fn first_expiry(&self) -> Option<CertificateExpiry<'_>> {
+        let own_expiry = self.ends_at().map(|(ends_at, listener)| CertificateExpiry {
+            ends_at,
+            listener,
+            authority: None,
+        });
+        let authority_expiries = self.certificates().filter_map(|(listener, tls)| {
+            let info = tls.first_expiring_authority()?;
+            Some(CertificateExpiry {
+                ends_at: info.ends_at,
+                listener,
+                authority: Some(info.subject),
+            })
+        });
+        // A chain can contain its authority. Then a new certificate alone does not help.
+        authority_expiries.chain(own_expiry).min_by_key(|expiry| expiry.ends_at)
     }
 
     /// The certificates of each TLS listener, with its name.

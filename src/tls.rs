@@ -152,6 +152,14 @@ impl Tls {
         self.active_config().key_store.as_ref().map(|key_store| key_store.expires_at)
     }
 
+    /// Of the authorities in the trust store on which this node's chain depends, the one that expires first. YAKt, like Java,
+    /// accepts an expired one, but clients with OpenSSL do not.
+    pub(crate) fn first_expiring_authority(&self) -> Option<CertificateInfo> {
+        let active_config = self.active_config();
+        let last_certificate = active_config.key_store.as_ref()?.chain.last()?;
+        active_config.trust_store.as_ref()?.first_expiring_authority(last_certificate)
+    }
+
     /// When this node's certificate becomes valid.
     pub fn begins_at(&self) -> Option<Millis> {
         self.active_config().key_store.as_ref().map(|key_store| key_store.valid_from)

@@ -13,7 +13,7 @@ use crate::ids::{BrokerId, ConfigResource, Millis};
 use crate::image::Image;
 use crate::image::configs::ConfigurationImage;
 use crate::metrics::Metrics;
-use crate::security::ConnectionSecurity;
+use crate::security::{CertificateExpiry, ConnectionSecurity};
 use crate::settings::Settings;
 use crate::time_and_random::Clock;
 use crate::tls::StoreEvent;
@@ -47,13 +47,14 @@ pub(super) async fn watch_certificates(
                 .iter()
                 .for_each(|reason| tracing::warn!("{reason}"));
         }
-        if let Some((expires_at, listener)) = security.ends_at() {
+        if let Some(expiry) = security.first_expiry() {
+            let expires_at = expiry.ends_at;
             metrics.certificate_ends_ms.set(expires_at);
             let is_due =
                 last_warning_time.is_none_or(|last_warning_time| now - last_warning_time >= DAY_MS);
             if is_due && expires_at - now <= EXPIRY_WARNING_MS {
                 last_warning_time = Some(now);
-                tracing::warn!("{}", expiry_warning(listener, expires_at - now));
+                tracing::warn!("{}", expiry_warning(&expiry, expires_at - now));
             }
         }
         tokio::time::timeout(CHECK_INTERVAL, reload_now.notified()).await.ok();
@@ -103,7 +104,18 @@ fn dynamic_tls_config(image: &Image, node: BrokerId) -> BTreeMap<String, String>
         .collect()
 }
 
-pub(crate) fn expiry_warning(listener: &str, remaining_ms: Millis) -> String {
+pub(crate) fn expiry_warning(expiry: &CertificateExpiry<'_>, remaining_ms: Millis) -> String {
+    let listener = expiry.listener;
+    if let Some(authority) = &expiry.authority {
+        let state = match remaining_ms / DAY_MS {
+            _ if remaining_ms <= 0 => "has expired".to_owned(),
+            days => format!("expires in {days} days"),
+        };
+        return format!(
+            "{authority}, the CA of the certificate of listener {listener}, {state}. Clients such as curl and librdkafka \
+             refuse an expired CA: see \"Change the CA\" in docs/authentication.md"
+        );
+    }
     let subject = format!("the certificate of listener {listener}");
     match remaining_ms / DAY_MS {
         _ if remaining_ms <= 0 => {
@@ -123,7 +135,11 @@ mod tests {
 
     #[test]
     fn expiry_warning_shows_remaining_days() {
-        assert!(expiry_warning("C", 3 * DAY_MS + 1).contains("listener C expires in 3 days"));
-        assert!(expiry_warning("C", 0).contains("has expired"));
+        let mut expiry = CertificateExpiry { ends_at: 0, listener: "C", authority: None };
+        assert!(expiry_warning(&expiry, 3 * DAY_MS + 1).contains("listener C expires in 3 days"));
+        assert!(expiry_warning(&expiry, 0).contains("has expired"));
+        expiry.authority = Some("CN=ca".to_owned());
+        let expected = "CN=ca, the CA of the certificate of listener C, has expired.";
+        assert!(expiry_warning(&expiry, 0).starts_with(expected));
     }
 }

@@ -23,7 +23,7 @@ use x509_parser::x509::{AlgorithmIdentifier, SubjectPublicKeyInfo};
 use super::x509::format_subject;
 
 /// Maximum number of authorities between a certificate and the trust store.
-const INTERMEDIATES_MAX: usize = 8;
+pub(super) const INTERMEDIATES_MAX: usize = 8;
 /// Maximum number of signatures that are checked for one chain.
 const SIGNATURES_MAX: usize = 32;
 /// Extensions that are checked here, or that have no effect without a required policy: key usage, alternative
@@ -128,6 +128,23 @@ pub(super) fn check_chain(
     let path = search.extend_path(&mut vec![0])?;
     check_purpose(&chain[0], purpose)?;
     Ok(path)
+}
+
+/// The certificates among `signers` that have signed this one. A renewed authority has several.
+pub(super) fn issuers_of<'a>(
+    certificate: &CertificateDer<'_>,
+    signers: &'a [Signer],
+) -> Vec<&'a CertificateDer<'static>> {
+    let Ok(certificate) = parse_certificate(certificate) else { return Vec::new() };
+    let issuer = canonical_name(certificate.issuer());
+    let mut search =
+        PathSearch { chain: &[], signers, now_seconds: 0, signatures_left: SIGNATURES_MAX };
+    let has_signed = |signer: &&Signer| {
+        signer.subject == issuer
+            && parse_certificate(&signer.der)
+                .is_ok_and(|authority| search.check_signature(&certificate, &authority).is_ok())
+    };
+    signers.iter().filter(has_signed).map(|signer| &signer.der).collect()
 }
 
 struct PathSearch<'a> {

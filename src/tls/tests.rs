@@ -196,6 +196,37 @@ fn certificate_in_trust_store_is_always_trusted() {
 }
 
 #[test]
+fn only_authorities_of_the_own_certificate_count_for_its_expiry() {
+    let folder = TempDir::new().unwrap();
+    let params = |name: &str, year: i32| {
+        let mut params = certificate_params(name, &[]);
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.not_after = rcgen::date_time_ymd(year, 1, 1);
+        params
+    };
+    let [root_key, middle_key, other_key] = [(); 3].map(|()| KeyPair::generate().unwrap());
+    let root = |year, key: &KeyPair| params("root", year).self_signed(key).unwrap().pem();
+    let (old_root, renewed_root) = (root(2001, &root_key), root(2100, &root_key));
+    let (old_namesake, new_namesake) = (root(2000, &other_key), root(2100, &other_key));
+    let root_issuer = Issuer::new(params("root", 2001), root_key);
+    let pem = params("middle", 2050).signed_by(&middle_key, &root_issuer).unwrap().pem();
+    let middle = Authority { issuer: Issuer::new(params("middle", 2050), middle_key), pem };
+    let key_store =
+        write_file(&folder, "a.pem", &middle.issue_certificate("a", &["a"]).combined_pem());
+    let (year_2001, year_2050) = (978_307_200_000, 2_524_608_000_000);
+    for (roots, subject, ends_at) in [
+        ([&old_root, &new_namesake], "CN=root", year_2001),
+        ([&old_root, &renewed_root], "CN=middle", year_2050),
+        ([&old_namesake, &renewed_root], "CN=middle", year_2050),
+    ] {
+        let text = format!("{}{}{}", roots[0], roots[1], middle.pem);
+        let tls = load_node_tls(&key_store, &write_file(&folder, "ca.pem", &text), &[]).unwrap();
+        let authority = tls.first_expiring_authority().unwrap();
+        assert_eq!((&*authority.subject, authority.ends_at), (subject, ends_at));
+    }
+}
+
+#[test]
 fn common_name_is_used_without_dns_names() {
     let folder = TempDir::new().unwrap();
     let authority = Authority::new("authority");

@@ -63,6 +63,22 @@ impl TrustStore {
         self.certificates.iter().any(|member| member == certificate)
     }
 
+    /// Of the authorities in this store on which this certificate depends, the one that expires first.
+    pub(super) fn first_expiring_authority(
+        &self,
+        certificate: &CertificateDer<'_>,
+    ) -> Option<CertificateInfo> {
+        let newest_issuer = |certificate: &CertificateDer<'_>| {
+            let issuers = path::issuers_of(certificate, &self.signers).into_iter();
+            let issuers = issuers.filter_map(|der| Some((der, CertificateInfo::read(der)?)));
+            issuers.max_by_key(|(_, info)| info.ends_at)
+        };
+        let authorities = std::iter::successors(newest_issuer(certificate), |(der, _)| {
+            newest_issuer(der).filter(|(issuer, _)| issuer != der)
+        });
+        authorities.take(path::INTERMEDIATES_MAX).map(|(_, info)| info).min_by_key(|it| it.ends_at)
+    }
+
     /// Checks a certificate for this purpose, with the others that the peer sent. A certificate in the store
     /// is accepted in any case.
     pub(super) fn check_certificate(

@@ -420,14 +420,14 @@ fn check_certificates(findings: &mut Findings, settings: &Settings) -> Option<Co
     if let Some(reason) = security.needs_super_user(settings) {
         findings.add_warning(CATEGORY, reason);
     }
-    if let Some((expires_at, listener)) = security.ends_at() {
-        let remaining_ms = expires_at - now;
+    if let Some(expiry) = security.first_expiry() {
+        let remaining_ms = expiry.ends_at - now;
         match remaining_ms {
             _ if remaining_ms <= 0 => {
-                findings.add_error(CATEGORY, expiry_warning(listener, remaining_ms))
+                findings.add_error(CATEGORY, expiry_warning(&expiry, remaining_ms))
             }
             _ if remaining_ms <= EXPIRY_WARNING_MS => {
-                findings.add_warning(CATEGORY, expiry_warning(listener, remaining_ms))
+                findings.add_warning(CATEGORY, expiry_warning(&expiry, remaining_ms))
             }
             _ if has_no_problems => {
                 findings.add_passed(CATEGORY, "they are valid for more than 30 days")

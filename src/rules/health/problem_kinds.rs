@@ -287,7 +287,14 @@ pub(super) const KINDS: &[ProblemKind] = {
             Warning,
             "controller",
             "{n} about to lose a certificate, which expires within 14 days",
-            "Replace the certificate. A running controller loads the new file automatically.",
+            "Replace the certificate, or its CA if the log or `yakt doctor` names that. A running controller loads the new file automatically.",
+        ),
+        problem_kind(
+            "ineffective_settings",
+            Warning,
+            "controller",
+            "{n} configured with a setting that has no effect",
+            "",
         ),
         problem_kind(
             "blocked_moves",
