@@ -12,6 +12,7 @@ pub mod jaas;
 pub mod jaas_file;
 pub mod listener_security;
 mod https;
+pub(crate) mod image_variables;
 pub mod supported_keys;
 pub mod security_keys;
 pub mod listeners;

@@ -18,6 +18,7 @@ use crate::admin::recovery::stopped_node;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::Millis;
 use crate::node::{ProcessHooks, ServiceManager, StartedNode};
+use crate::settings::image_variables::{BITNAMI_CLUSTER_IDS, BITNAMI_PREFIX};
 use crate::settings::security_keys::SECURITY_KEYS;
 use crate::settings::{Settings, describe_controller, supported_keys};
 use crate::time_and_random::{Clock, RandomSource, SystemClock};
@@ -30,6 +31,8 @@ const LOG_FILTER: &str = "warn,yakt=info,kafka.authorizer.logger=info,openraft=e
 
 /// The variable of Apache's container image for options of `kafka-storage format`.
 const FORMAT_OPTIONS: &str = "STORAGE_FORMAT_ARGS";
+/// The cluster id in Apache's container image if CLUSTER_ID is not set.
+const APACHE_IMAGE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 /// Time for blocking threads to end after the node. One may wait for a name server that does not answer.
 const THREAD_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -86,9 +89,8 @@ pub(super) fn run_node(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
     // Before the directory is formatted, so that an invalid number of workers changes nothing.
     let runtime = worker_threads::start_node_workers()?;
     let change_filter = start_logging(&settings, log.clone());
-    let cluster_id = cluster_id(args, &settings)?;
-    let cluster_id =
-        cluster_id.as_deref().map(text_normalization::trim).filter(|id| !id.is_empty());
+    let cluster_id = cluster_id(args, file, &settings)?;
+    let cluster_id = cluster_id.as_deref();
     let now = SystemClock::new().now();
     let random = RandomSource::from_entropy();
     stopped_node::check_log_is_owned(&settings)?;
@@ -169,14 +171,43 @@ fn format_storage_with_options(
     Ok(())
 }
 
-/// The cluster id for this start. Bitnami's variable counts at the first start only, as in its image.
-fn cluster_id(args: &RunArgs, settings: &Settings) -> anyhow::Result<Option<String>> {
-    let variable = |name: &str| std::env::var(name).ok();
-    let explicit_id = args.cluster_id.clone().or_else(|| variable("CLUSTER_ID"));
-    if explicit_id.is_some() || MetaProperties::read(&settings.metadata_log_dir)?.is_some() {
+/// The cluster id for this start. Bitnami's variables count at the first start only, as in its image.
+fn cluster_id(
+    args: &RunArgs,
+    file: Option<&Path>,
+    settings: &Settings,
+) -> anyhow::Result<Option<String>> {
+    let non_empty =
+        |id: &str| Some(text_normalization::trim(id).to_owned()).filter(|id| !id.is_empty());
+    let variable = |name: &str| non_empty(&std::env::var(name).ok()?);
+    let explicit_id = args.cluster_id.as_deref().map_or_else(|| variable("CLUSTER_ID"), non_empty);
+    if explicit_id.is_some() {
         return Ok(explicit_id);
     }
-    Ok(variable("KAFKA_KRAFT_CLUSTER_ID"))
+    let bitnami_id = BITNAMI_CLUSTER_IDS.into_iter().find_map(|name| Some((name, variable(name)?)));
+    if let Some(MetaProperties { cluster_id, .. }) =
+        MetaProperties::read(&settings.metadata_log_dir)?
+    {
+        if let Some((name, id)) = bitnami_id.filter(|(_, id)| *id != cluster_id) {
+            tracing::warn!(
+                "{name}={id} has no effect: the directory belongs to cluster {cluster_id}"
+            );
+        }
+        return Ok(None);
+    }
+    if let Some((_, id)) = bitnami_id {
+        return Ok(Some(id));
+    }
+    // Brokers in Apache's image use its default, too. Bitnami's image has none.
+    let is_bitnami =
+        std::env::vars_os().any(|(name, _)| name.to_string_lossy().starts_with(BITNAMI_PREFIX));
+    let uses_own_file = file.is_some() && file == args.otherwise.as_deref();
+    if args.mounted.is_none() || uses_own_file || is_bitnami {
+        return Ok(None);
+    }
+    // Unlike an id that is given, this one does not show that a new cluster is intended.
+    format::check_no_log_nearby(settings)?;
+    Ok(Some(APACHE_IMAGE_CLUSTER_ID.to_owned()))
 }
 
 /// Runs the node to its end, and abandons threads that do not end. The node has closed its store by then, and

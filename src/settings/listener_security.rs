@@ -94,7 +94,32 @@ pub fn of_client(
     // With the key names in the file.
     let with_client_key_names =
         |reason: String| reason.replace(&prefix, "").replace(".controller.protocol", "");
-    Ok((NAME.to_owned(), keys.map_err(with_client_key_names)?))
+    let explain = |reason| with_client_key_names(reason) + &librdkafka_hint(&properties);
+    Ok((NAME.to_owned(), keys.map_err(explain)?))
+}
+
+/// Keys of librdkafka's clients, such as kcat, and the keys of Java's clients with the same purpose.
+const LIBRDKAFKA_KEYS: [(&str, &str); 6] = [
+    ("sasl.mechanisms", "sasl.mechanism"),
+    ("sasl.username", "sasl.jaas.config"),
+    ("sasl.password", "sasl.jaas.config"),
+    ("ssl.ca.location", "ssl.truststore.location"),
+    ("ssl.certificate.location", "ssl.keystore.location"),
+    ("ssl.key.location", "ssl.keystore.location"),
+];
+
+/// The end of an error that names the keys of librdkafka in a client's file; empty if it has none.
+fn librdkafka_hint(properties: &BTreeMap<String, String>) -> String {
+    let foreign_keys = LIBRDKAFKA_KEYS.iter().filter(|(key, _)| properties.contains_key(*key));
+    let replacements: Vec<_> =
+        foreign_keys.map(|(key, java_key)| format!("{key} by {java_key}")).collect();
+    if replacements.is_empty() {
+        return String::new();
+    }
+    format!(
+        ". The file has keys of librdkafka (kcat), but needs those of Kafka's Java tools: replace {}",
+        replacements.join(", ")
+    )
 }
 
 /// Whether this key has an effect on one of these listeners, or on a config provider.

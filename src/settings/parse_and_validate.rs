@@ -11,6 +11,7 @@ use super::suggestions::KafkaKeys;
 use super::supported_keys::is_yakt_key;
 use super::{Settings, formation_checks, https, listener_security, supported_keys};
 use crate::ids::Endpoint;
+use crate::input_grammar::parse_duration_ms;
 
 /// With fewer heartbeats in a fetch timeout, a leader could lose its quorum by chance.
 const HEARTBEATS_PER_FETCH_TIMEOUT: u64 = 3;
@@ -30,6 +31,13 @@ impl Settings {
         for (_, value) in properties.iter_mut().filter(|(key, _)| is_yakt_key(key)) {
             if let Some(decoded_value) = formation_checks::redecode_as_utf_8(value) {
                 *value = decoded_value;
+            }
+        }
+        // For the same reason their times can have a unit.
+        let is_own_time = |key: &str| is_yakt_key(key) && key.ends_with(".ms");
+        for (_, value) in properties.iter_mut().filter(|(key, _)| is_own_time(key)) {
+            if let Ok(ms) = parse_duration_ms(value) {
+                *value = ms.to_string();
             }
         }
         let mut settings = Self { given: properties, ..Self::default() };

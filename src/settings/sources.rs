@@ -10,7 +10,8 @@ use super::config_providers::kubernetes::ObjectReader;
 use super::formation_checks::CONTROLLER_KEYS;
 use super::suggestions::{KafkaKeys, OPEN_ENDED, closest_name};
 use super::{
-    Settings, config_providers, formation_checks, jaas_file, parse_properties, supported_keys,
+    Settings, config_providers, formation_checks, image_variables, jaas_file, parse_properties,
+    supported_keys,
 };
 use crate::files::read_small_file;
 use crate::text_normalization;
@@ -98,6 +99,7 @@ impl Settings {
         settings.formation_errors.extend(formation_checks::implausible_values(&settings));
         settings.add_startup_notes(kafka_keys);
         settings.notes.extend(misspellings);
+        settings.notes.extend(image_variables::unsupported_variables(&environment, kafka_keys));
         Ok(settings)
     }
 
@@ -179,7 +181,10 @@ fn misspelled_variables(
         environment.keys().filter(|name| name.starts_with("KAFKA_") || name.starts_with("YAKT_"));
     let misspelling = |name: &String| {
         let variable = supported_keys::environment_name(closest_name(name, kafka_keys.all())?);
-        let is_exact = variable == *name || variable.replacen("KAFKA_", "KAFKA_CFG_", 1) == *name;
+        // One key can be close to another, as log.dir is to log.dirs.
+        let is_exact = kafka_keys.all().map(supported_keys::environment_name).any(|known_name| {
+            known_name == *name || known_name.replacen("KAFKA_", "KAFKA_CFG_", 1) == *name
+        });
         (!is_exact).then(|| {
             format!("{name} in the environment has no effect; the name must be {variable}")
         })

@@ -28,6 +28,14 @@ impl Settings {
                 self.broker_heartbeat_interval_ms, self.broker_session_timeout_ms
             ));
         }
+        if let (Some(log_dir), Some(log_dirs)) =
+            (self.given.get("log.dir"), self.given.get("log.dirs"))
+            && log_dir.trim() != log_dirs.trim()
+        {
+            self.notes.push(format!(
+                "log.dir={log_dir} has no effect, because log.dirs={log_dirs} takes precedence"
+            ));
+        }
         self.notes.extend(self.notes_on_authorization());
         self.notes.extend(self.note_on_encoding());
         self.notes.extend(self.note_on_quota_callback());

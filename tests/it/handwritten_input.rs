@@ -125,6 +125,30 @@ fn bitnami_environment_is_accepted() {
 }
 
 #[test]
+fn container_gets_the_cluster_id_of_the_brokers_in_the_same_image() {
+    let start = |directory: &Path, prefix: &str, variables: &[(&str, &str)]| {
+        let mut command = yakt_command(directory, &["run", "--mounted", "none"]);
+        let keys = [
+            ("NODE_ID", "1"),
+            ("PROCESS_ROLES", "controller"),
+            ("LISTENERS", "CONTROLLER://127.0.0.1:0"),
+        ];
+        command.envs(keys.map(|(key, value)| (format!("{prefix}{key}"), value)));
+        command.env("YAKT_HTTP_LISTENERS", "http://127.0.0.1:0").envs(variables.iter().copied());
+        let node = Node::from_command(command);
+        node.banner_value("YAKt node 1 of cluster").replace(" is up.", "")
+    };
+    let apache_default = "5L6g3nShT-eMCtK--X86sw";
+    let bitnami_ids =
+        [("CLUSTER_ID", ""), ("KAFKA_CLUSTER_ID", "new"), ("KAFKA_KRAFT_CLUSTER_ID", "old")];
+    assert_eq!(start(temp_directory().path(), "KAFKA_", &[]), apache_default);
+    assert_ne!(start(temp_directory().path(), "KAFKA_CFG_", &[]), apache_default);
+    let directory = temp_directory();
+    assert_eq!(start(directory.path(), "KAFKA_CFG_", &bitnami_ids), "new");
+    assert_eq!(start(directory.path(), "KAFKA_", &[]), "new");
+}
+
+#[test]
 fn log_dir_is_split_at_commas() {
     let directory = temp_directory();
     write_file(directory.path(), "controller.properties", format!("{STANDALONE}log.dir=one,two\n"));

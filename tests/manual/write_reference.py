@@ -65,7 +65,7 @@ VARIABLES = [
     "| `KAFKA_NODE_ID`, `KAFKA_LOG_RETENTION_HOURS`, … | any key of Kafka's, as in Apache's container image: a dot becomes `_`, `_` becomes `__`, `-` becomes `___` |",
     "| `KAFKA_CFG_NODE_ID`, … | the same, as in Bitnami's image; the first form takes precedence |",
     "| `YAKT_HTTP_LISTENERS`, … | YAKt's own keys |",
-    "| `CLUSTER_ID` | the same as `--cluster-id`; at a first start `KAFKA_KRAFT_CLUSTER_ID`, too |",
+    "| `CLUSTER_ID` | the same as `--cluster-id`; at a first start also Bitnami's `KAFKA_CLUSTER_ID` and `KAFKA_KRAFT_CLUSTER_ID` |",
     "| `RUST_LOG` | the log level; takes precedence over `yakt.log` |",
     "| `TOKIO_WORKER_THREADS` | the number of worker threads; by default one for each two cores, at most 4 |",
     "| `TMPDIR` | where commands keep temporary files |",
@@ -101,7 +101,7 @@ def configuration(yakt: Path) -> str:
             "Later sources take precedence: file, environment, `--override`. A wrong value or an unknown `yakt.` key stops the start. A Kafka key "
             "that YAKt does not use is named once in the log."
         ),
-        "Files are read as Java reads them: write a letter beyond ASCII like `\\u00fc`, and a backslash twice. Values of `yakt.*` keys can also be UTF-8. UTF-16 and byte-order marks are read, too.",
+        "Files are read as Java reads them: write a letter beyond ASCII like `\\u00fc`, and a backslash twice. Values of `yakt.*` keys can also be UTF-8, and their times can have a unit, such as `7d`. UTF-16 and byte-order marks are read, too.",
     ]
     table: list[str] = []
     for name, kind, field_default, about in keys:

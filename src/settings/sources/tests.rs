@@ -344,3 +344,59 @@ fn environment_sets_per_listener_keys() {
     ];
     assert_eq!(properties, expected.map(|(key, value)| (key.to_owned(), value.to_owned())).into());
 }
+
+fn notes_with(environment: &[(&str, &str)]) -> Vec<String> {
+    load_settings(None, environment, &[]).unwrap().notes
+}
+
+#[test]
+fn log_dir_is_said_to_have_no_effect_only_if_that_is_true() {
+    assert_eq!(notes_with(&[("KAFKA_LOG_DIR", "a")]), [""; 0]);
+    assert_eq!(notes_with(&[("KAFKA_CFG_LOG_DIR", "a")]), [""; 0]);
+    assert_eq!(
+        notes_with(&[("KAFKA_LOG_DIR", "a"), ("KAFKA_LOG_DIRS", "b")]),
+        ["log.dir=a has no effect, because log.dirs=b takes precedence"]
+    );
+}
+
+#[test]
+fn variables_of_other_images_are_named_with_their_replacement() {
+    for (name, remedy) in [
+        ("KAFKA_SSL_KEYSTORE_FILENAME", "use KAFKA_SSL_KEYSTORE_LOCATION"),
+        ("KAFKA_TLS_TRUSTSTORE_FILE", "use KAFKA_SSL_TRUSTSTORE_LOCATION"),
+        ("KAFKA_CERTIFICATE_PASSWORD_FILE", "use KAFKA_SSL_KEYSTORE_PASSWORD"),
+        ("KAFKA_CLUSTER_ID_FILE", "use CLUSTER_ID"),
+        ("KAFKA_CFG_NO_SUCH_KEY", "neither Kafka nor YAKt has the key no.such.key"),
+        ("KAFKA_CFG_NUM_PARTITION", "the name must be KAFKA_NUM_PARTITIONS"),
+    ] {
+        let expected = format!("{name} in the environment has no effect; {remedy}");
+        assert_eq!(notes_with(&[(name, "1")]), [expected]);
+    }
+    for name in
+        ["KAFKA_HEAP_OPTS", "KAFKA_SERVICE_HOST", "KAFKA_CLUSTER_ID", "KAFKA_CFG_NUM_PARTITIONS"]
+    {
+        assert_eq!(notes_with(&[(name, "1")]), [""; 0], "{name}");
+    }
+}
+
+#[test]
+fn times_of_own_keys_can_have_a_unit() {
+    let overrides = ["yakt.history.retention.ms=2d", "yakt.log.comparison.wait.ms=1m30s"];
+    let settings = load_settings(None, &[], &overrides).unwrap();
+    assert_eq!(settings.yakt_history_retention_ms, 172_800_000);
+    assert_eq!(settings.log_comparison_wait_ms(), Some(90_000));
+    let settings = load_settings(None, &[], &["yakt.history.retention.ms=-1"]).unwrap();
+    assert_eq!(settings.yakt_history_retention_ms, -1);
+    for refused in ["yakt.history.retention.ms=1M", "broker.session.timeout.ms=9s"] {
+        assert!(load_settings(None, &[], &[refused]).unwrap_err().starts_with(refused));
+    }
+}
+
+#[test]
+fn file_of_kcat_is_refused_with_its_foreign_keys() {
+    let text = b"security.protocol=SASL_PLAINTEXT\nsasl.mechanisms=PLAIN\nsasl.username=a\n";
+    let properties = parse_properties(text).unwrap();
+    let error = crate::settings::listener_security::of_client(&properties).unwrap_err();
+    let remedy = "replace sasl.mechanisms by sasl.mechanism, sasl.username by sasl.jaas.config";
+    assert!(error.ends_with(remedy), "{error}");
+}
