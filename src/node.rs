@@ -13,6 +13,7 @@ mod replica_log_client;
 mod replica_log_queries;
 pub(crate) mod certificate_reload;
 pub(crate) mod disk_space;
+pub(crate) mod ineffective_settings;
 pub(crate) mod observer;
 mod watch_old_controllers;
 mod unreached_leader;
@@ -383,6 +384,12 @@ fn start_background_tasks(
         Arc::clone(metrics),
     );
     quorum.fault().spawn_vital("the certificate check", certificate_check);
+    let settings_check = ineffective_settings::watch_settings(
+        state_receiver.clone(),
+        Arc::clone(settings),
+        metrics.findings.clone(),
+    );
+    quorum.fault().spawn_vital("the check of the settings", settings_check);
     let broker_check = unreached_leader::resign_if_unreached(quorum.clone(), context.clone());
     quorum.fault().spawn_vital("the check that brokers reach the leader", broker_check);
     let address_check = voter_addresses::check_voter_addresses(quorum.clone(), context.clone());

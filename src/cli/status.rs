@@ -85,7 +85,7 @@ fn fetch_status(
 /// The fields of `/v1/health`, and what the screen shows.
 fn format_json(
     status: &ClusterStatus,
-    StatusDetails { observer, versions, .. }: &StatusDetails,
+    StatusDetails { observer, versions, notes, .. }: &StatusDetails,
     probed_voters: &[ProbedVoter],
 ) -> anyhow::Result<String> {
     let quorum = status.quorum.as_ref().map(|quorum| {
@@ -121,6 +121,9 @@ fn format_json(
     });
     if let Some(observer) = observer {
         document["observer"] = serde_json::to_value(observer)?;
+    }
+    if !notes.is_empty() {
+        document["notes"] = json!(notes);
     }
     if !probed_voters.is_empty() {
         document["probed_voters"] = serde_json::to_value(probed_voters)?;
@@ -158,6 +161,7 @@ fn format_status(
          replicas out of sync\n"
         );
     }
+    text.extend(details.notes.iter().map(|note| format!("Note        {}\n", escape_line(note))));
     text.extend(observer.map(format_observer_report));
     text.extend(health.moves.iter().map(|moves| format!("Moves       {moves}\n")));
     if health.problems.is_empty() {

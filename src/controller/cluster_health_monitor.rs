@@ -84,6 +84,9 @@ pub(crate) struct HealthAnswer {
     /// follower's forwarded requests would wait, too.
     #[serde(default)]
     pub(crate) is_provisional: bool,
+    /// Sentences about settings without effect that are no problem of the cluster.
+    #[serde(default)]
+    pub(crate) notes: Vec<String>,
 }
 
 /// The host and port of each voter, by node id; `None`: the address is not known.
@@ -394,8 +397,17 @@ impl HealthMonitor {
         let ids = state.quorum.voters.iter().map(|voter| voter.id);
         let voters = ids.map(|id| (id.0, voter_address(&view, id))).collect();
         let (versions, is_provisional) = (self.controller_versions(), self.is_provisional(&health));
-        let answer = HealthAnswer { health, versions, voters, is_provisional };
+        let answer = HealthAnswer { health, versions, voters, is_provisional, notes: self.notes() };
         serde_json::to_vec(&answer).ok().map(Bytes::from)
+    }
+
+    /// The notes of this node, and of those that have reported to it lately.
+    fn notes(&self) -> Vec<String> {
+        let (now, local_report) = (self.clock.ticks(), self.local_report());
+        let state = lock(&self.state);
+        let reports = state.node_conditions.values();
+        let reports = reports.filter(|(time, _)| now.ms_since(*time) <= AGE_MS_MAX);
+        NodeReport::notes(reports.map(|(_, report)| report).chain([&local_report]))
     }
 
     /// The version of this node, and those that it has heard of lately from the others or from its leader.

@@ -34,6 +34,10 @@ pub(crate) enum FindingKind {
     DamagedStorage,
     /// The leader changes often.
     FrequentElections,
+    /// A setting has no effect, and records are less safe for it.
+    IneffectiveSetting,
+    /// Another setting has no effect. `yakt status` shows that, and the cluster is healthy all the same.
+    Note,
 }
 
 impl FindingKind {
@@ -49,6 +53,8 @@ impl FindingKind {
             Self::DifferentState => "different_state",
             Self::DamagedStorage => "damaged_storage",
             Self::FrequentElections => "frequent_elections",
+            Self::IneffectiveSetting => "ineffective_settings",
+            Self::Note => "notes",
         }
     }
 }

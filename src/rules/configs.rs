@@ -13,6 +13,7 @@
 pub mod alter;
 pub(crate) mod broker_values;
 pub mod created_topic_configs;
+pub(crate) mod overridden_settings;
 pub mod validate;
 pub mod values;
 

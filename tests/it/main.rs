@@ -19,6 +19,7 @@ mod health;
 mod health_evidence;
 mod hostile;
 mod http;
+mod ineffective_settings;
 mod licenses;
 mod logins;
 mod tail_dump_diff;

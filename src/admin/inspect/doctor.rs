@@ -4,6 +4,8 @@
 
 mod broker_access;
 mod broker_probe;
+mod named_files;
+mod stored_settings;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -18,6 +20,7 @@ use tokio::net::lookup_host;
 use tokio::time::{Instant, timeout};
 
 use super::status;
+use crate::admin::backup::fetch_cluster_state::ClusterState;
 use crate::client::kafka_client;
 use crate::client::kafka_client::KafkaClient;
 use crate::files::read_small_text;
@@ -49,6 +52,8 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);
 const SLOW_LOOKUP_TIME: Duration = Duration::from_secs(1);
 /// One lost packet can cause an election where fewer round trips than this fit into the election timeout.
 const ROUND_TRIPS_MIN: u64 = 3;
+/// The time limit for reading the metadata.
+const METADATA_TIMEOUT: Duration = Duration::from_secs(60);
 /// File systems in memory, and what a container writes into its own layer: `statfs(2)` has the numbers.
 const VOLATILE_FILE_SYSTEMS: [(u64, &str); 3] = [
     (0x0102_1994, "memory (tmpfs), and is lost when the host restarts"),
@@ -121,23 +126,46 @@ pub async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Finding> {
     check_ports(&mut findings, settings, pid).await;
     check_host_names(&mut findings, settings).await;
     check_open_files(&mut findings);
+    named_files::check_files(&mut findings, settings);
     if let Some(security) = check_certificates(&mut findings, settings) {
         let mut controllers =
             check_peers(&mut findings, settings, &security, meta_properties.as_ref()).await;
         if pid.is_some() {
             controllers.extend(own_addresses(settings));
         }
-        let is_formatted = meta_properties.is_some();
-        let check = broker_access::check_brokers(
-            &mut findings,
-            settings,
-            &security,
-            &controllers,
-            is_formatted,
-        );
-        Box::pin(check).await;
+        // The node of a new cluster has no metadata and no brokers to check.
+        let cluster = if controllers.is_empty() && meta_properties.is_none() {
+            None
+        } else {
+            Some(Box::pin(read_metadata(&security, &controllers)).await)
+        };
+        Box::pin(broker_access::check_brokers(&mut findings, settings, cluster.as_ref())).await;
+        if let Some(Ok(ClusterState { image, .. })) = &cluster {
+            let check = stored_settings::check_stored_settings(
+                &mut findings,
+                settings,
+                image,
+                &controllers,
+            );
+            Box::pin(check).await;
+        }
     }
     findings.0
+}
+
+/// Reads the metadata from these controllers. The error is the cause, as the end of a sentence.
+async fn read_metadata(
+    security: &ConnectionSecurity,
+    controllers: &[(String, u16)],
+) -> Result<ClusterState, String> {
+    if controllers.is_empty() {
+        return Err("no controller answers. Repeat this when the cluster runs".to_owned());
+    }
+    let seconds = METADATA_TIMEOUT.as_secs();
+    timeout(METADATA_TIMEOUT, ClusterState::read(security, controllers, None))
+        .await
+        .map_err(|_| format!("the metadata was not read within {seconds} seconds"))?
+        .map_err(|error| format!("the metadata cannot be read: {error:#}"))
 }
 
 fn check_configuration(findings: &mut Findings, settings: &Settings, is_formatted: bool) {
@@ -243,7 +271,7 @@ async fn check_log(findings: &mut Findings, settings: &Settings) {
     }
 }
 
-/// Certificates and data directories that this process sees, and the service does not.
+/// Files and data directories that this process sees, and the service does not.
 fn check_service_paths(findings: &mut Findings, settings: &Settings) {
     let tls = settings.listener_security.values().filter_map(|keys| keys.tls.as_ref());
     let stores =
@@ -252,6 +280,7 @@ fn check_service_paths(findings: &mut Findings, settings: &Settings) {
         StoreLocation::File(path) => Some(path.clone()),
         StoreLocation::Text(_) => None,
     });
+    let files = files.chain(named_files::files_read_later(settings).into_iter().map(|it| it.1));
     for path in files.chain(directories(settings)).collect::<BTreeSet<_>>() {
         if let Some(hidden_prefix) =
             HIDDEN_FROM_SERVICE.iter().find(|prefix| path.starts_with(prefix))

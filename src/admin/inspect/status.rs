@@ -99,6 +99,8 @@ pub(crate) struct StatusDetails {
     pub(crate) versions: ControllerVersions,
     /// Releases before 0.3.0 tell them only over HTTP.
     pub(crate) voters: VoterAddresses,
+    /// Sentences about settings without effect. HTTP does not have them.
+    pub(crate) notes: Vec<String>,
 }
 
 /// Asks these controllers for the state of the cluster.
@@ -164,6 +166,7 @@ pub(crate) async fn details_over_http(client: &HttpClient) -> Result<StatusDetai
         observer: observer.transpose()?,
         versions: voters.clone().filter_map(version).collect(),
         voters: voters.filter_map(address).collect(),
+        notes: Vec::new(),
     })
 }
 
@@ -286,10 +289,13 @@ async fn fetch_status(
     let brokers = brokers.brokers.iter().filter(|broker| !voters.contains(&broker.broker_id));
     status.brokers = brokers.map(|broker| (broker.broker_id, broker.is_fenced)).collect();
     count_partitions(&mut client, &mut status).await?;
-    let Some(HealthAnswer { health, versions, voters, .. }) = health else {
+    let Some(HealthAnswer { health, versions, voters, notes, .. }) = health else {
         return Ok((status.with_health(None), StatusDetails::default()));
     };
-    Ok((status.with_health(Some(health)), StatusDetails { observer: None, versions, voters }))
+    Ok((
+        status.with_health(Some(health)),
+        StatusDetails { observer: None, versions, voters, notes },
+    ))
 }
 
 /// Asks the leader, because only it knows the positions of the voters. Also tries the other addresses,

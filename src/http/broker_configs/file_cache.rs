@@ -108,6 +108,18 @@ impl BrokerFileCache {
         brokers.map(|broker| (broker.id, file(broker))).collect()
     }
 
+    /// The files of all running brokers, however long that takes.
+    pub(crate) async fn wait_for_files(&self, image: &Image) -> BrokerFiles {
+        let attempt = |broker| self.get_or_start_attempt(broker, image).ok();
+        let attempts: Vec<_> =
+            image.brokers().filter_map(|broker| Some((broker.id, attempt(broker)?))).collect();
+        let mut files = BrokerFiles::new();
+        for (id, attempt) in attempts {
+            files.insert(id, attempt.result.await);
+        }
+        files
+    }
+
     /// The request for this registration, which starts if it is due; or the reason why there is none.
     fn get_or_start_attempt(
         &self,

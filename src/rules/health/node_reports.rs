@@ -1,5 +1,7 @@
 //! What controllers report of themselves to the leader, and the problems that follow from their findings.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::{Deserialize, Serialize};
 
 use super::evaluation::is_unresponsive;
@@ -50,6 +52,11 @@ impl NodeReport {
         self.foreign_brokers.iter().map(refusal).chain(denials).collect()
     }
 
+    /// The notes in these reports, as sentences.
+    pub(crate) fn notes<'a>(reports: impl IntoIterator<Item = &'a Self>) -> Vec<String> {
+        merge_observations(reports, FindingKind::Note)
+    }
+
     fn has_finding(&self, problem: &str) -> bool {
         self.findings.iter().any(|finding| finding.problem == problem)
     }
@@ -66,6 +73,26 @@ pub(crate) fn unreported_voters(
     responding_voters.filter(|id| reports.iter().all(|it| it.condition.node_id != id.0)).collect()
 }
 
+/// One sentence for each observation of this kind, with the nodes that have made it. Controllers mostly have equal files.
+fn merge_observations<'a>(
+    reports: impl IntoIterator<Item = &'a NodeReport>,
+    kind: FindingKind,
+) -> Vec<String> {
+    let mut nodes_by_observation = BTreeMap::<&str, BTreeSet<i32>>::new();
+    for report in reports {
+        for finding in report.findings.iter().filter(|it| it.problem == kind.problem_name()) {
+            let nodes = nodes_by_observation.entry(&finding.observation).or_default();
+            nodes.insert(report.condition.node_id);
+        }
+    }
+    let sentence = |(observation, nodes): (&str, BTreeSet<i32>)| {
+        let noun = if nodes.len() == 1 { "Controller" } else { "Controllers" };
+        let ids: Vec<_> = nodes.iter().map(i32::to_string).collect();
+        format!("{noun} {}: {observation}.", ids.join(", "))
+    };
+    nodes_by_observation.into_iter().take(NAMED_MAX).map(sentence).collect()
+}
+
 impl ClusterHealth {
     /// Adds one problem for each kind of finding in these reports. Its hint begins with what the nodes have observed.
     pub(crate) fn add_findings(&mut self, reports: &[NodeReport]) {
@@ -79,7 +106,11 @@ impl ClusterHealth {
                     report.findings.iter().find(|finding| finding.problem == kind.name)?;
                 Some(format!("Controller {}: {}. ", report.condition.node_id, finding.observation))
             });
-            let hint = observations.collect::<String>() + kind.hint;
+            let hint = if kind.name == FindingKind::IneffectiveSetting.problem_name() {
+                merge_observations(reports, FindingKind::IneffectiveSetting).join(" ")
+            } else {
+                observations.collect::<String>() + kind.hint
+            };
             self.insert(HealthProblem { hint: hint.into(), ..problem });
         }
     }
@@ -180,6 +211,18 @@ mod tests {
     }
 
     #[test]
+    fn equal_settings_are_named_once_and_notes_are_no_problem() {
+        let (first, second) = (("ineffective_settings", "a=2"), ("ineffective_settings", "b=1"));
+        let reports =
+            [report(1, &[first, second]), report(2, &[first]), report(3, &[("notes", "c=3")])];
+        let mut health = ClusterHealth::default();
+        health.add_findings(&reports);
+        let [problem] = &health.problems[..] else { panic!("{health:?}") };
+        assert_eq!(problem.hint, "Controllers 1, 2: a=2. Controller 1: b=1.");
+        assert_eq!(NodeReport::notes(&reports), ["Controller 3: c=3."]);
+    }
+
+    #[test]
     fn every_kind_of_finding_has_a_problem() {
         use FindingKind::*;
         let kinds = [
@@ -192,6 +235,7 @@ mod tests {
             DifferentState,
             DamagedStorage,
             FrequentElections,
+            IneffectiveSetting,
         ];
         for name in kinds.map(FindingKind::problem_name) {
             assert!(KINDS.iter().any(|kind| kind.name == name), "{name}");

@@ -15,13 +15,10 @@ use crate::client::broker_client::BrokerConnector;
 use crate::describe::many;
 use crate::ids::BrokerId;
 use crate::rules::maintenance::stop_check::nodes_text;
-use crate::security::ConnectionSecurity;
 use crate::settings::{LOG_COMPARISON_KEY, Settings};
 use crate::sockets::open_files::OpenFileBudget;
 
 const CATEGORY: &str = "log comparison";
-/// The time limit for reading the metadata, which has the listeners of the brokers.
-const METADATA_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time limit for one broker. A probe with TLS and SCRAM takes about 12 round trips.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The time limit for all brokers. It suffices for 1,000 brokers with 32 connections and a round trip of 300 ms.
@@ -29,13 +26,11 @@ const ALL_PROBES_TIMEOUT: Duration = Duration::from_secs(120);
 /// Most brokers with the same kind of failure that get a finding each. One more finding names the others.
 const DETAILED_BROKERS_MAX: usize = 3;
 
-/// `controllers` are those that answer, and `security` is this node's login there.
+/// `cluster` has the listeners of the brokers, or the cause for which they are unknown; `None`: the cluster is new.
 pub(super) async fn check_brokers(
     findings: &mut Findings,
     settings: &Settings,
-    security: &ConnectionSecurity,
-    controllers: &[(String, u16)],
-    is_formatted: bool,
+    cluster: Option<&Result<ClusterState, String>>,
 ) {
     if !settings.compares_logs() {
         let text = format!(
@@ -56,30 +51,18 @@ pub(super) async fn check_brokers(
                 .add_warning(CATEGORY, format!("no broker can be asked for its logs: {error:#}"));
         }
     };
-    if controllers.is_empty() {
-        // The node of a new cluster has no brokers to check.
-        if is_formatted {
-            add_not_checked(findings, "no controller answers. Repeat this when the cluster runs");
-        }
-        return;
-    }
-    match timeout(METADATA_TIMEOUT, ClusterState::read(security, controllers, None)).await {
-        Ok(Ok(ClusterState { cluster_id, image, .. })) => {
+    match cluster {
+        Some(Ok(ClusterState { cluster_id, image, .. })) => {
             let probe = BrokerProbe {
                 connector: &connector,
                 security: &broker_security,
-                cluster_id: &cluster_id,
-                image: &image,
+                cluster_id,
+                image,
             };
             probe_brokers(findings, &probe, ALL_PROBES_TIMEOUT).await;
         }
-        Ok(Err(error)) => {
-            add_not_checked(findings, &format!("the metadata cannot be read: {error:#}"))
-        }
-        Err(_) => add_not_checked(
-            findings,
-            &format!("the metadata was not read within {} seconds", METADATA_TIMEOUT.as_secs()),
-        ),
+        Some(Err(cause)) => add_not_checked(findings, cause),
+        None => {}
     }
 }
 

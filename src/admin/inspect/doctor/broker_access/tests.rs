@@ -21,6 +21,7 @@ use super::*;
 use crate::admin::inspect::Severity;
 use crate::records::{BrokerEndpoint, RegisterBrokerRecord};
 use crate::rules::test_cluster::{CLUSTER_ID, TestCluster, topic_id};
+use crate::security::ConnectionSecurity;
 
 const DENIED: i16 = 29;
 
@@ -232,7 +233,8 @@ async fn settings_are_checked_without_a_running_cluster() {
     ];
     for (settings, severity, text) in cases {
         let mut findings = Findings::default();
-        check_brokers(&mut findings, &settings, &ConnectionSecurity::none(), &[], true).await;
+        let cluster = super::super::read_metadata(&ConnectionSecurity::none(), &[]).await;
+        check_brokers(&mut findings, &settings, Some(&cluster)).await;
         let found = lines(findings);
         assert!(
             matches!(&found[..], [line] if line.0 == severity && line.1.contains(text)),

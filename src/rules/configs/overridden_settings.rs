@@ -1,0 +1,199 @@
+//! Finds the keys of a node's file that a dynamic configuration overrides with another value.
+//!
+//! That precedence is Kafka's. It surprises operators most with `min.insync.replicas`: a cluster with ELR stores that key at
+//! its first start, so a later change of the files has no effect.
+
+use std::borrow::Cow;
+
+use super::values::canonical;
+use super::{ConfigLayers, MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE, convert_to_ms};
+use crate::ids::BrokerId;
+use crate::rules::config_keys::{self, BROKER, ConfigKey, TOPIC};
+use crate::text_escaping::{escape_line, quote_shell_argument};
+
+/// The value in the file of a controller applies to these keys whatever is stored.
+const ALWAYS_APPLIED_KEYS: [&str; 2] = ["config.providers", "max.connections"];
+
+/// A key of a file that has no effect.
+pub(crate) struct OverriddenSetting<'a> {
+    key: &'static ConfigKey,
+    /// The key and the value as they are in the file.
+    file_entry: (&'a str, &'a str),
+    /// The value of the file, in the unit of the stored key.
+    file_value: String,
+    stored_name: &'a str,
+    stored_value: String,
+    is_cluster_wide: bool,
+}
+
+impl<'a> OverriddenSetting<'a> {
+    /// All of one node. The dynamic layers must have only the keys that take effect.
+    pub(crate) fn find_all(layers: &ConfigLayers<'a>) -> Vec<Self> {
+        let node_entries = layers.node.iter().map(|entry| (entry, false));
+        let cluster_entries =
+            layers.cluster.iter().filter(|(name, _)| !layers.node.contains_key(*name));
+        let entries = node_entries.chain(cluster_entries.map(|entry| (entry, true)));
+        let overridden_setting = |((&name, &text), is_cluster_wide): ((&&'a str, &&str), bool)| {
+            let key = config_keys::find(BROKER, general_name(name))?;
+            let (file_entry, file_value) = find_in_file(layers, name)?;
+            let (file_value, stored_value) = (canonical(key, &file_value), canonical(key, text));
+            (file_value != stored_value && !ALWAYS_APPLIED_KEYS.contains(&name)).then_some(Self {
+                key,
+                file_entry,
+                file_value,
+                stored_name: name,
+                stored_value,
+                is_cluster_wide,
+            })
+        };
+        entries.filter_map(overridden_setting).collect()
+    }
+
+    /// Whether acknowledged records are less safe than the file asks for.
+    pub(crate) fn weakens_durability(&self) -> bool {
+        let number = |text: &str| text.parse::<i64>().ok();
+        match self.stored_name {
+            MIN_INSYNC_REPLICAS => number(&self.stored_value) < number(&self.file_value),
+            UNCLEAN_LEADER_ELECTION_ENABLE => self.stored_value == "true",
+            _ => false,
+        }
+    }
+
+    /// The cause and the remedy, without a full stop. `connection` has the options with which `kafka-configs.sh` reaches
+    /// `node`, whose file this is.
+    pub(crate) fn describe(&self, node: BrokerId, connection: &str) -> String {
+        let entry = |name: &str, value: &str| {
+            let text =
+                if self.key.is_sensitive() { name.to_owned() } else { format!("{name}={value}") };
+            escape_line(&text).to_string()
+        };
+        let Self { stored_name: name, file_value: value, .. } = self;
+        let (scope, change) = if self.is_cluster_wide {
+            // Kafka refuses to delete `min.insync.replicas` there.
+            let value = if value.contains(',') { format!("[{value}]") } else { value.clone() };
+            let entry = quote_shell_argument(format!("{name}={value}"));
+            ("the cluster", format!("--entity-default --add-config {entry}"))
+        } else {
+            let name = quote_shell_argument(name);
+            ("this node", format!("--entity-name {} --delete-config {name}", node.0))
+        };
+        format!(
+            "{} in the file has no effect, because {} is stored for {scope}. To apply the file, run \
+             `kafka-configs.sh {connection} --alter --entity-type brokers {change}`. Otherwise remove the key from the file",
+            entry(self.file_entry.0, self.file_entry.1.trim()),
+            entry(name, &self.stored_value)
+        )
+    }
+}
+
+/// The name of a TLS key without its listener. Other keys of a listener override no general key.
+fn general_name(name: &str) -> &str {
+    let listener_and_key = name.strip_prefix("listener.name.").and_then(|it| it.split_once('.'));
+    listener_and_key.map(|(_, key)| key).filter(|key| key.starts_with("ssl.")).unwrap_or(name)
+}
+
+/// The entry of the file that would apply without the stored key `name`, and its value in the unit of that key.
+fn find_in_file<'a>(
+    layers: &ConfigLayers<'a>,
+    name: &str,
+) -> Option<((&'a str, &'a str), Cow<'a, str>)> {
+    let entry = |name: &str| layers.given.get_key_value(name).map(|(name, text)| (*name, *text));
+    if let Some(entry) = entry(name).or_else(|| entry(general_name(name))) {
+        return Some((entry, Cow::Borrowed(entry.1)));
+    }
+    let topic_key =
+        TOPIC.iter().find(|key| key.behind.first().is_some_and(|it| it.name == name))?;
+    topic_key.behind.iter().find_map(|synonym| {
+        let entry = entry(synonym.name)?;
+        Some((entry, convert_to_ms(*synonym, entry.1)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The arguments have `key=value` pairs, separated by blanks. Returns whether each setting weakens durability, and its text.
+    fn find(file: &str, cluster: &str, node: &str) -> Vec<(bool, String)> {
+        fn entries(text: &str) -> super::super::Overrides<'_> {
+            text.split_whitespace().map(|pair| pair.split_once('=').unwrap()).collect()
+        }
+        let (given, cluster, node) = (entries(file), entries(cluster), entries(node));
+        let layers = ConfigLayers { node, cluster, given, is_kafka_3_9: false };
+        let settings = OverriddenSetting::find_all(&layers);
+        settings
+            .iter()
+            .map(|it| (it.weakens_durability(), it.describe(BrokerId(7), "AT")))
+            .collect()
+    }
+
+    #[test]
+    fn overridden_key_is_named_with_its_command() {
+        let text = "min.insync.replicas=2 in the file has no effect, because min.insync.replicas=1 is stored for the cluster. \
+                    To apply the file, run `kafka-configs.sh AT --alter --entity-type brokers --entity-default --add-config \
+                    min.insync.replicas=2`. Otherwise remove the key from the file";
+        assert_eq!(
+            find("min.insync.replicas=2", "min.insync.replicas=1", ""),
+            [(true, text.into())]
+        );
+        let unclean = |value| format!("unclean.leader.election.enable={value}");
+        for (file, cluster, node, is_weaker, command) in [
+            (
+                "min.insync.replicas=2",
+                "min.insync.replicas=10",
+                "",
+                false,
+                "min.insync.replicas=2`",
+            ),
+            (&*unclean("false"), &*unclean("TRUE"), "", true, "election.enable=false`"),
+            (&*unclean("true"), &*unclean("false"), "", false, "election.enable=true`"),
+            ("log.retention.hours=1", "log.retention.ms=5", "", false, "log.retention.ms=3600000`"),
+            (
+                "log.cleanup.policy=compact,delete",
+                "log.cleanup.policy=delete",
+                "",
+                false,
+                "'log.cleanup.policy=[compact,delete]'`",
+            ),
+            (
+                "min.insync.replicas=2",
+                "min.insync.replicas=3",
+                "min.insync.replicas=1",
+                true,
+                "--entity-name 7 --delete-config min.insync.replicas`",
+            ),
+            (
+                "ssl.keystore.location=a",
+                "",
+                "listener.name.c.ssl.keystore.location=b",
+                false,
+                "--delete-config listener.name.c.ssl.keystore.location`",
+            ),
+        ] {
+            let found = find(file, cluster, node);
+            let is_expected = matches!(&found[..], [(weaker, text)] if *weaker == is_weaker && text.contains(command));
+            assert!(is_expected, "{file}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn keys_that_take_effect_are_not_named() {
+        for (file, cluster, node) in [
+            ("", "min.insync.replicas=2", ""),
+            ("min.insync.replicas=02", "min.insync.replicas=2", ""),
+            ("min.insync.replicas=2", "min.insync.replicas=1", "min.insync.replicas=2"),
+            ("log.retention.hours=1", "log.retention.ms=3600000", ""),
+            ("log.retention.hours=9 log.retention.minutes=1", "log.retention.ms=60000", ""),
+            ("max.connections=5", "max.connections=9 listener.name.c.max.connections=3", ""),
+        ] {
+            assert_eq!(find(file, cluster, node), [], "{file}");
+        }
+    }
+
+    #[test]
+    fn passwords_are_not_shown() {
+        let found =
+            find("ssl.key.password=hunter2", "", "listener.name.c.ssl.key.password=hunter3");
+        assert!(matches!(&found[..], [(false, text)] if !text.contains("hunter")), "{found:?}");
+    }
+}
