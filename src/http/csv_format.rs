@@ -242,21 +242,24 @@ fn is_csv_requested(request: &Request) -> Result<bool, HttpError> {
 
 fn format_cell(column: &str, value: Option<&Value>) -> String {
     match value {
-        None | Some(Value::Null) => String::new(),
-        Some(Value::String(text)) => escape_formulas(text),
+        None => String::new(),
         Some(Value::Number(time)) if column == "time" => utc(time.as_i64().unwrap_or_default()),
-        Some(Value::Array(list)) => escape_formulas(
-            &list
-                .iter()
-                .map(|element| format_cell("", Some(element)))
-                .collect::<Vec<_>>()
-                .join(" "),
-        ),
-        Some(Value::Object(fields)) => {
-            let pair = |(name, value)| format!("{name}={}", format_cell("", Some(value)));
-            escape_formulas(&fields.iter().map(pair).collect::<Vec<_>>().join(" "))
+        Some(Value::Number(number)) => number.to_string(),
+        Some(value) => escape_formulas(&format_value(value)),
+    }
+}
+
+/// A value as text. Only the whole text is escaped, because a formula cannot begin after `=` or a space.
+fn format_value(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        Value::Array(list) => list.iter().map(format_value).collect::<Vec<_>>().join(" "),
+        Value::Object(fields) => {
+            let pair = |(name, value)| format!("{name}={}", format_value(value));
+            fields.iter().map(pair).collect::<Vec<_>>().join(" ")
         }
-        Some(value) => value.to_string(),
+        value => value.to_string(),
     }
 }
 
@@ -297,6 +300,18 @@ mod tests {
             ("", ""),
         ] {
             assert_eq!(escape_formulas(text), expected);
+        }
+    }
+
+    #[test]
+    fn lists_and_maps_are_escaped_as_a_whole() {
+        for (value, expected) in [
+            (json!({"retention.ms": "-1", "a": "b"}), "retention.ms=-1 a=b"),
+            (json!({"a": "x;=1"}), "a=x;'=1"),
+            (json!({"=a": "1"}), "'=a=1"),
+            (json!(["=1", "-2"]), "'=1 -2"),
+        ] {
+            assert_eq!(format_cell("config", Some(&value)), expected);
         }
     }
 
