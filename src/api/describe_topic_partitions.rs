@@ -25,7 +25,7 @@ use crate::rules::{ReadContext, topic_names};
 const PARTITIONS_MAX: usize = 2000;
 
 /// A tagged field with which `yakt status` requests the numbers of all topics and partitions, so that it need not read all
-/// pages. Only a caller to whom no ACLs apply gets them. Kafka and older releases ignore the field.
+/// pages. Like the health and `/v1/cluster`, they need Describe on the cluster. Kafka and older releases ignore the field.
 pub(crate) const COUNTS_TAG: i32 = 20_101;
 
 impl ReadRequest for DescribeTopicPartitionsRequest {
@@ -81,7 +81,7 @@ impl ReadRequest for DescribeTopicPartitionsRequest {
             }
         }
         if self.unknown_tagged_fields.contains_key(&COUNTS_TAG)
-            && page.authorizer.allows_everything()
+            && page.authorizer.may_also(AclOperation::Describe, AclResource::Cluster)
         {
             page.response
                 .unknown_tagged_fields
