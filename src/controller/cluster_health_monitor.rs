@@ -330,6 +330,11 @@ impl HealthMonitor {
         searches.clone()
     }
 
+    /// The partitions of the problem `unclean_elections`, as far as this node has seen the elections.
+    pub(crate) fn uncleanly_elected_partitions(&self) -> health::PartitionIds {
+        lock(&self.state).events.uncleanly_elected_partitions(self.clock.now())
+    }
+
     /// Calls a method that evaluates the health, on a separate thread if that takes long.
     pub async fn run_evaluation<T: Send + 'static>(
         &self,

@@ -17,7 +17,7 @@ use utoipa::ToSchema;
 use crate::client::broker_client::BrokerConnector;
 use crate::client::log_dirs::{LogDirsResult, query_log_dirs};
 use crate::ids::{BrokerId, Millis, PartitionIndex, TopicId};
-use crate::image::{BrokerRegistration, Image, TopicView};
+use crate::image::{BrokerRegistration, Image, PartitionView, TopicView};
 use crate::locks::lock;
 use crate::settings::Settings;
 
@@ -59,9 +59,9 @@ impl LogDirJson {
     }
 }
 
-/// The size of a topic. A sum that lacks a part is unknown, because it would look like a smaller topic.
+/// The size of a topic or a partition. A sum that lacks a part is unknown, because it would look like a smaller topic.
 #[derive(Clone, Copy, Default)]
-pub(super) struct TopicSize {
+pub(super) struct ReplicaSizes {
     /// The largest in-sync replica of each partition.
     pub(super) bytes: Option<u64>,
     /// All replicas.
@@ -74,18 +74,28 @@ pub(super) struct SizeMeasurement {
     /// When the first request was sent; `None`: this node connects to no broker.
     pub(super) measured_at: Option<Millis>,
     brokers: BTreeMap<BrokerId, Result<Vec<LogDirJson>, String>>,
-    /// With the number of partitions at that time.
-    topics: BTreeMap<TopicId, (usize, TopicSize)>,
+    /// The size of each topic, and of each partition that it had at that time.
+    topics: BTreeMap<TopicId, (ReplicaSizes, Vec<(PartitionIndex, ReplicaSizes)>)>,
 }
 
 impl SizeMeasurement {
     /// The size of a topic of a later image. It is unknown if the topic has new partitions.
-    pub(super) fn topic_size(&self, topic: TopicView<'_>) -> TopicSize {
+    pub(super) fn topic_size(&self, topic: TopicView<'_>) -> ReplicaSizes {
         let entry = self.topics.get(&topic.id());
         entry
-            .filter(|(count, _)| *count == topic.partition_count())
-            .map(|(_, size)| *size)
+            .filter(|(_, partitions)| partitions.len() == topic.partition_count())
+            .map(|(size, _)| *size)
             .unwrap_or_default()
+    }
+
+    /// The size of a partition of a later image.
+    pub(super) fn partition_size(&self, partition: PartitionView<'_>) -> ReplicaSizes {
+        let size = || {
+            let (_, partitions) = self.topics.get(&partition.topic_id())?;
+            let position = partitions.binary_search_by_key(&partition.index(), |it| it.0).ok()?;
+            Some(partitions[position].1)
+        };
+        size().unwrap_or_default()
     }
 
     /// The log directories of a broker of this image, or the reason why they are unknown.
@@ -159,14 +169,21 @@ impl SizeCollector {
     fn finish(self, image: &Image, measured_at: Millis) -> SizeMeasurement {
         let topic_size = |topic: TopicView<'_>| {
             let partitions = self.partitions.get(&topic.id());
-            let reported = |index| partitions?.get(&index);
-            let largest = topic.partitions().map(|it| reported(it.index())?.largest_in_sync);
-            let all = topic.partitions().map(|partition| {
-                let replicas = reported(partition.index())?;
-                (replicas.count == partition.replica_count()).then_some(replicas.bytes)
-            });
-            let size = TopicSize { bytes: sum_if_known(largest), disk_bytes: sum_if_known(all) };
-            (topic.id(), (topic.partition_count(), size))
+            let partition_size = |partition: PartitionView<'_>| {
+                let replicas = partitions.and_then(|all| all.get(&partition.index()));
+                let all_replicas = replicas.filter(|it| it.count == partition.replica_count());
+                let size = ReplicaSizes {
+                    bytes: replicas.and_then(|it| it.largest_in_sync),
+                    disk_bytes: all_replicas.map(|it| it.bytes),
+                };
+                (partition.index(), size)
+            };
+            let sizes: Vec<_> = topic.partitions().map(partition_size).collect();
+            let total = ReplicaSizes {
+                bytes: sum_if_known(sizes.iter().map(|(_, size)| size.bytes)),
+                disk_bytes: sum_if_known(sizes.iter().map(|(_, size)| size.disk_bytes)),
+            };
+            (topic.id(), (total, sizes))
         };
         let topics = image.topics().map(topic_size).collect();
         SizeMeasurement { measured_at: Some(measured_at), brokers: self.brokers, topics }

@@ -45,7 +45,7 @@ pub use partition_problems::FailedLogDirs;
 use partition_problems::failed_dirs_hint;
 use problem_kinds::KINDS;
 pub use problem_kinds::known_problems;
-pub(crate) use recent_events::RecentEvents;
+pub(crate) use recent_events::{PartitionIds, RecentEvents};
 pub(crate) use refusals::explain_denied_brokers;
 
 /// Most objects that a problem names.

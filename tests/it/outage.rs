@@ -6,8 +6,12 @@ use std::time::Duration;
 use kafka_protocol::messages::assign_replicas_to_dirs_request::{
     DirectoryData, PartitionData, TopicData,
 };
-use kafka_protocol::messages::{AssignReplicasToDirsRequest, ElectLeadersRequest, MetadataRequest};
+use kafka_protocol::messages::{
+    AlterPartitionRequest, AssignReplicasToDirsRequest, ElectLeadersRequest, MetadataRequest,
+    alter_partition_request,
+};
 use testkit::cluster::Environment;
+use testkit::http::http_get;
 use testkit::outage::{Outage, PARTITIONS_PER_TOPIC};
 use yakt::ids::{BrokerId, Uuid};
 
@@ -111,4 +115,45 @@ async fn requested_unclean_election_takes_the_best_running_replica() {
     }
     request_unclean_elections(&mut outage).await;
     assert_eq!(outage.first_leader().await.unwrap(), Some(2));
+}
+
+#[tokio::test]
+async fn lists_show_an_unclean_election_after_the_leader_has_recovered() {
+    let env = environment();
+    let mut outage = Outage::begin(&env, 1, "").await.unwrap();
+    outage.brokers[1].set_log(1, 130);
+    outage.start_broker(2).await.unwrap();
+    request_unclean_elections(&mut outage).await;
+    let address = outage.cluster.nodes[0].http_address().await.unwrap();
+    let get = async |path: &str| http_get(&address, path).await.unwrap().json();
+    let state = get("/v1/topics/t0").await["partitions"][0].clone();
+    let epoch = |name: &str| state[name].as_i64().unwrap() as i32;
+    let mut client = outage.cluster.connect().await.unwrap();
+    let metadata = client.call_api(&MetadataRequest::default().with_topics(None)).await.unwrap();
+    let member = alter_partition_request::BrokerState::default()
+        .with_broker_id(BrokerId(2))
+        .with_broker_epoch(outage.brokers[1].epoch);
+    let partition = alter_partition_request::PartitionData::default()
+        .with_leader_epoch(epoch("leader_epoch"))
+        .with_partition_epoch(epoch("partition_epoch"))
+        .with_new_isr_with_epochs(vec![member]);
+    let topic = alter_partition_request::TopicData::default()
+        .with_topic_id(metadata.topics[0].topic_id)
+        .with_partitions(vec![partition]);
+    let request = AlterPartitionRequest::default()
+        .with_broker_id(BrokerId(2))
+        .with_broker_epoch(outage.brokers[1].epoch)
+        .with_topics(vec![topic]);
+    assert_eq!(client.call_api(&request).await.unwrap().topics[0].partitions[0].error_code, 0);
+    assert_eq!(get("/v1/topics/t0").await["partitions"][0]["recovering"], false);
+    let is_reported = async {
+        while !get("/v1/health").await.to_string().contains("unclean_elections") {
+            tokio::time::sleep(ELECTION_TIME).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), is_reported).await.unwrap();
+    let list = get("/v1/partitions?state=unclean_election").await;
+    assert_eq!(list["total"], PARTITIONS_PER_TOPIC);
+    let list = get("/v1/topics?state=unclean_election").await;
+    assert_eq!(list["topics"][0]["states"]["unclean_election"], PARTITIONS_PER_TOPIC);
 }

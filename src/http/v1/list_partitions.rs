@@ -11,16 +11,20 @@ use utoipa::ToSchema;
 
 use super::describe_brokers_acls_users::parse_limit;
 use super::json_views::raw_broker_ids;
-use super::partition_conditions::{self, BrokerRacks, PartitionCondition, PartitionConditions};
+use super::list_topics::{SizeSourcesJson, request_sizes};
+use super::partition_conditions::{
+    self, ConditionContext, PartitionCondition, PartitionConditions,
+};
 use super::partition_search::{BrokerRole, PartitionFilter, PartitionSearch};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::broker_configs::{BrokerFileCache, InheritedConfigs};
-use crate::http::extractors::CheckedExtractor;
+use crate::http::extractors::{CheckedExtractor, parse_flag};
 use crate::http::history::state_at::RequestedState;
 use crate::http::history::work_queue::{ItemBudget, ListQueue};
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
+use crate::http::size_measurement::{SizeCache, SizeMeasurement};
 use crate::ids::{ApiKey, BrokerId};
 use crate::image::PartitionView;
 use crate::rules::ReadContext;
@@ -45,6 +49,8 @@ query_parameters! {
         topic: Option<String> = Text,
         /// true: also count the partitions in each condition; state does not restrict these counts.
         counts: Option<String> = Flag,
+        /// true: ask the brokers for the sizes, which takes up to 15 seconds. Not with at.
+        sizes: Option<String> = Flag,
         /// Start of the page: the next of the previous answer.
         from: Option<String> = Range(0, u32::MAX.into()),
         /// Maximum number of partitions.
@@ -68,6 +74,9 @@ pub(crate) struct PartitionsJson {
     /// for topics that do not set it.
     #[serde(skip_serializing_if = "Option::is_none")]
     assumed_min_insync_replicas: Option<i32>,
+    /// Where the sizes come from; absent unless they are requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sizes: Option<SizeSourcesJson>,
 }
 
 /// A partition in the list.
@@ -90,10 +99,22 @@ struct ListedPartitionJson {
     removing: Vec<i32>,
     /// Its conditions, named as for `state`, the worst first.
     states: Vec<&'static str>,
+    /// The size of its largest in-sync replica. Absent unless sizes are requested; null: unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u64>)]
+    bytes: Option<Option<u64>>,
+    /// The size of all its replicas. Absent unless sizes are requested; null: unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<u64>)]
+    disk_bytes: Option<Option<u64>>,
 }
 
-impl From<(PartitionView<'_>, PartitionConditions)> for ListedPartitionJson {
-    fn from((partition, conditions): (PartitionView<'_>, PartitionConditions)) -> Self {
+impl ListedPartitionJson {
+    fn new(
+        (partition, conditions): (PartitionView<'_>, PartitionConditions),
+        sizes: Option<&SizeMeasurement>,
+    ) -> Self {
+        let size = sizes.map(|sizes| sizes.partition_size(partition));
         Self {
             topic: partition.topic_name().to_owned(),
             partition: partition.index(),
@@ -103,6 +124,8 @@ impl From<(PartitionView<'_>, PartitionConditions)> for ListedPartitionJson {
             adding: raw_broker_ids(partition.adding()),
             removing: raw_broker_ids(partition.removing()),
             states: conditions.names().collect(),
+            bytes: size.map(|size| size.bytes),
+            disk_bytes: size.map(|size| size.disk_bytes),
         }
     }
 }
@@ -113,12 +136,16 @@ pub(crate) async fn list_partitions(
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     Extension(files): Extension<BrokerFileCache>,
+    Extension(size_cache): Extension<SizeCache>,
     requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PartitionListQuery>>,
 ) -> Result<Response, HttpError> {
+    let needs_sizes = parse_flag("sizes", query.sizes.clone())? == Some(true);
     let filter = PartitionFilter::from_query(query)?;
     let settings = Arc::clone(&context.settings);
-    let files = files.unfenced_files(&requested_state).await;
+    let sizes = request_sizes(needs_sizes, &context, &http_caller, &requested_state, &size_cache)?;
+    let (files, sizes) = tokio::join!(files.unfenced_files(&requested_state), sizes);
+    let elected = partition_conditions::uncleanly_elected(&context, &requested_state);
     let list = move |budget: &ItemBudget| {
         let view = http_caller.read_context(&requested_state.latest_state, &settings);
         let image = requested_state.image();
@@ -132,7 +159,7 @@ pub(crate) async fn list_partitions(
         let search = PartitionSearch {
             filter: &filter,
             image,
-            racks: BrokerRacks::from_image(image),
+            context: ConditionContext::new(image, elected.clone()),
             min_isr_lookup: &visible_min_isr,
             can_describe_all: authorizer.allows_everything(),
             budget,
@@ -140,7 +167,10 @@ pub(crate) async fn list_partitions(
         let (partitions, total) = search.find_page();
         let end = filter.skip_count + partitions.len();
         let assumed_min_isr = inherited_min_isr.assumption.and(inherited_min_isr.value.as_deref());
-        let partitions = partitions.into_iter().map(ListedPartitionJson::from).collect();
+        let partitions = partitions
+            .into_iter()
+            .map(|it| ListedPartitionJson::new(it, sizes.as_deref()))
+            .collect();
         let page = PartitionsJson {
             partitions,
             total,
@@ -149,6 +179,7 @@ pub(crate) async fn list_partitions(
                 .should_include_counts
                 .then(|| search.count_conditions().counts_by_name()),
             assumed_min_insync_replicas: assumed_min_isr.and_then(|value| value.parse().ok()),
+            sizes: sizes.as_deref().map(|sizes| SizeSourcesJson::new(image, sizes)),
         };
         JsonReply::at_image_end(image, page)
     };

@@ -83,7 +83,7 @@ pub(crate) struct TopicsJson {
 
 /// The age of the sizes, and why some are unknown.
 #[derive(Serialize, ToSchema)]
-struct SizeSourcesJson {
+pub(super) struct SizeSourcesJson {
     /// When the brokers were asked, in milliseconds since 1970; null: `yakt.moves.sizes` is false.
     #[schema(required = true)]
     measured_at: Option<i64>,
@@ -101,7 +101,7 @@ struct UnknownSizesJson {
 }
 
 impl SizeSourcesJson {
-    fn new(image: &Image, sizes: &SizeMeasurement) -> Self {
+    pub(super) fn new(image: &Image, sizes: &SizeMeasurement) -> Self {
         let unknown_brokers = image.brokers().filter_map(|broker| {
             let reason = sizes.log_dirs(image, broker).err()?.to_owned();
             Some(UnknownSizesJson { broker: broker.id.0, reason })
@@ -167,35 +167,51 @@ pub(crate) async fn list_topics(
 ) -> Result<Response, HttpError> {
     let filter = TopicFilter::from_query(query)?;
     let settings = Arc::clone(&context.settings);
-    let sizes = if filter.needs_sizes {
-        let view = http_caller.read_context(&requested_state.latest_state, &settings);
-        check_permission(
-            &view,
-            ApiKey::DescribeLogDirs,
-            AclOperation::Describe,
-            AclResource::Cluster,
-        )?;
-        if requested_state.past_state().is_some() {
-            return Err(HttpError::bad_request("Sizes are known only for the present."));
-        }
-        Some(&size_cache)
-    } else {
-        None
-    };
-    let sizes = OptionFuture::from(
-        sizes.map(|cache| cache.measure(requested_state.image(), context.clock.now())),
-    );
+    let sizes =
+        request_sizes(filter.needs_sizes, &context, &http_caller, &requested_state, &size_cache)?;
     let (files, sizes) = tokio::join!(files.unfenced_files(&requested_state), sizes);
+    let elected = partition_conditions::uncleanly_elected(&context, &requested_state);
     let list = move |budget: &ItemBudget| {
         let view = http_caller.read_context(&requested_state.latest_state, &settings);
         let image = requested_state.image();
         let policy = TopicPolicy::from_cache(&ReadContext { image, ..view }, &lock(&policies));
         JsonReply::at_image_end(
             image,
-            filter.find_topics(&view, image, &files, sizes.as_deref(), policy, budget),
+            filter.find_topics(
+                &view,
+                image,
+                &files,
+                sizes.as_deref(),
+                policy,
+                elected.clone(),
+                budget,
+            ),
         )
     };
     Ok(queue.respond_with_budget(list).await)
+}
+
+/// The measurement of the sizes, if the request needs them and may have them.
+pub(super) fn request_sizes<'a>(
+    is_needed: bool,
+    context: &HttpContext,
+    caller: &HttpCaller,
+    state: &'a RequestedState,
+    cache: &'a SizeCache,
+) -> Result<impl Future<Output = Option<Arc<SizeMeasurement>>> + use<'a>, HttpError> {
+    if is_needed {
+        let view = caller.read_context(&state.latest_state, &context.settings);
+        check_permission(
+            &view,
+            ApiKey::DescribeLogDirs,
+            AclOperation::Describe,
+            AclResource::Cluster,
+        )?;
+        if state.past_state().is_some() {
+            return Err(HttpError::bad_request("Sizes are known only for the present."));
+        }
+    }
+    Ok(OptionFuture::from(is_needed.then(|| cache.measure(state.image(), context.clock.now()))))
 }
 
 /// The compiled rules, which say whether a topic is protected.

@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
+use crate::http::HttpContext;
+use crate::http::history::state_at::RequestedState;
 use crate::ids::BrokerId;
 use crate::image::{Image, PartitionView};
+use crate::rules::health::PartitionIds;
 
 /// One of the conditions of a partition. They do not exclude each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +27,7 @@ pub(crate) enum PartitionCondition {
     AtMinIsr,
     /// Its leader is not the preferred one.
     NotPreferred,
-    /// Its leader was elected uncleanly: records may be lost.
+    /// Its leader is recovering from an unclean election, or the health still reports that election: records may be lost.
     UncleanElection,
     /// It has no more replicas than min.insync.replicas, whichever of them are in sync: the failure of any replica stops
     /// writes with acks=all. Replicas that a reassignment adds do not count.
@@ -74,7 +77,7 @@ impl PartitionCondition {
         self,
         partition: PartitionView<'_>,
         min_isr: i32,
-        racks: &BrokerRacks,
+        context: &ConditionContext,
     ) -> bool {
         // A partition with fewer replicas needs all of them (`Partition.effectiveMinIsr`, 4.3.1).
         let min_isr =
@@ -84,10 +87,15 @@ impl PartitionCondition {
             Self::UnderMinIsr => partition.isr_count() < min_isr() && partition.leader().is_some(),
             Self::UnderReplicated => partition.is_under_replicated(),
             Self::Reassigning => partition.is_reassigning(),
-            Self::OneRack => racks.is_single_rack(partition),
+            Self::OneRack => context.racks.is_single_rack(partition),
             Self::AtMinIsr => partition.isr_count() == min_isr(),
             Self::NotPreferred => partition.leader() != partition.preferred_leader(),
-            Self::UncleanElection => partition.recovering(),
+            Self::UncleanElection => {
+                let elected = &context.uncleanly_elected;
+                partition.recovering()
+                    || !elected.is_empty()
+                        && elected.contains(&(partition.topic_id(), partition.index()))
+            }
             Self::NoSpareReplica => {
                 partition.replica_count() <= min_isr() + partition.adding().len()
             }
@@ -124,9 +132,14 @@ pub(crate) struct PartitionConditions(u16);
 
 impl PartitionConditions {
     /// `min_isr`: min.insync.replicas of the topic.
-    pub(crate) fn new(partition: PartitionView<'_>, min_isr: i32, racks: &BrokerRacks) -> Self {
-        let has_condition =
-            |condition: PartitionCondition| condition.matches_partition(partition, min_isr, racks);
+    pub(crate) fn new(
+        partition: PartitionView<'_>,
+        min_isr: i32,
+        context: &ConditionContext,
+    ) -> Self {
+        let has_condition = |condition: PartitionCondition| {
+            condition.matches_partition(partition, min_isr, context)
+        };
         let bits = TABLE.iter().enumerate();
         Self(bits.fold(0, |mask, (bit, (condition, _))| {
             mask | u16::from(has_condition(*condition)) << bit
@@ -160,11 +173,31 @@ impl ConditionCounts {
     }
 }
 
+/// What conditions depend on besides a partition and its topic.
+pub(crate) struct ConditionContext {
+    racks: BrokerRacks,
+    uncleanly_elected: PartitionIds,
+}
+
+impl ConditionContext {
+    pub(crate) fn new(image: &Image, uncleanly_elected: PartitionIds) -> Self {
+        Self { racks: BrokerRacks::from_image(image), uncleanly_elected }
+    }
+}
+
+/// The partitions whose unclean elections the health reports. It is known only for the present.
+pub(crate) fn uncleanly_elected(context: &HttpContext, state: &RequestedState) -> PartitionIds {
+    match state.past_state() {
+        Some(_) => PartitionIds::new(),
+        None => context.health.uncleanly_elected_partitions(),
+    }
+}
+
 /// A number for the rack of each broker, if there are several racks.
-pub(crate) struct BrokerRacks(FxHashMap<BrokerId, usize>);
+struct BrokerRacks(FxHashMap<BrokerId, usize>);
 
 impl BrokerRacks {
-    pub(crate) fn from_image(image: &Image) -> Self {
+    fn from_image(image: &Image) -> Self {
         let mut numbers = BTreeMap::new();
         let racks = image.brokers().filter_map(|broker| {
             let next_number = numbers.len();

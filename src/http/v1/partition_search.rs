@@ -2,7 +2,8 @@
 //! about what it returns.
 
 use super::partition_conditions::{
-    BrokerRacks, ConditionCounts, PartitionCondition, PartitionConditions, are_all_replicas_in_sync,
+    ConditionContext, ConditionCounts, PartitionCondition, PartitionConditions,
+    are_all_replicas_in_sync,
 };
 use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ItemBudget};
 use crate::ids::BrokerId;
@@ -33,7 +34,7 @@ pub(super) enum BrokerRole {
 pub(super) struct PartitionSearch<'a> {
     pub(super) filter: &'a PartitionFilter,
     pub(super) image: &'a Image,
-    pub(super) racks: BrokerRacks,
+    pub(super) context: ConditionContext,
     /// `min.insync.replicas` of a topic; `None` if the caller may not describe it.
     pub(super) min_isr_lookup: &'a dyn Fn(&str) -> Option<i32>,
     pub(super) can_describe_all: bool,
@@ -199,12 +200,12 @@ impl<'a> PartitionSearch<'a> {
     }
 
     fn conditions(&self, (partition, min_isr): Candidate<'_>) -> PartitionConditions {
-        PartitionConditions::new(partition, min_isr, &self.racks)
+        PartitionConditions::new(partition, min_isr, &self.context)
     }
 
     fn matches(&self, (partition, min_isr): Candidate<'_>) -> bool {
         let holds = |condition: PartitionCondition| {
-            condition.matches_partition(partition, min_isr, &self.racks)
+            condition.matches_partition(partition, min_isr, &self.context)
         };
         self.is_on_broker(partition) && self.filter.condition.is_none_or(holds)
     }
@@ -290,11 +291,11 @@ mod tests {
             true => &|_| Some(2),
             false => &|topic| (!topic.ends_with('3')).then_some(2),
         };
-        let racks = BrokerRacks::from_image(image);
+        let context = ConditionContext::new(image, Default::default());
         PartitionSearch {
             filter,
             image,
-            racks,
+            context,
             min_isr_lookup,
             can_describe_all: sees_all_topics,
             budget,

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::HealthProblem;
 use super::partition_problems::NamedPartitions;
-use crate::ids::{BrokerId, Millis, Offset, Stamp};
+use crate::ids::{BrokerId, Millis, Offset, PartitionIndex, Stamp, TopicId};
 use crate::image::Image;
 use crate::image::partition::NO_LEADER_CHANGE;
 use crate::records::batch::Batch;
@@ -24,6 +24,12 @@ const DROPS_MAX: usize = 200_000;
 /// The types of PartitionChangeRecord and BrokerRegistrationChangeRecord. No other record is decoded.
 const RECORD_TYPES: [u8; 2] = [5, 17];
 
+/// Most partitions with an unclean election that are kept.
+const UNCLEAN_PARTITIONS_MAX: usize = 2_000_000;
+
+/// A set of partitions that is cheap to clone.
+pub(crate) type PartitionIds = imbl::OrdSet<(TopicId, PartitionIndex)>;
+
 /// The recent events of a cluster.
 #[derive(Clone, Default)]
 pub(crate) struct RecentEvents {
@@ -36,6 +42,7 @@ pub(crate) struct RecentEvents {
     stopping_brokers: BTreeSet<BrokerId>,
     /// The partitions of the unclean elections that followed each other within [`RECENT_MS`].
     unclean_partitions: NamedPartitions,
+    unclean_partition_ids: PartitionIds,
     last_unclean_time: Millis,
 }
 
@@ -110,8 +117,14 @@ impl RecentEvents {
         {
             if stamp.time - self.last_unclean_time > RECENT_MS {
                 self.unclean_partitions = NamedPartitions::default();
+                self.unclean_partition_ids.clear();
             }
-            self.unclean_partitions.add(partition);
+            let ids = &mut self.unclean_partition_ids;
+            if ids.len() >= UNCLEAN_PARTITIONS_MAX
+                || ids.insert((change.topic_id, change.partition_id)).is_none()
+            {
+                self.unclean_partitions.add(partition);
+            }
             self.last_unclean_time = stamp.time;
         }
         let keeps_leader =
@@ -161,6 +174,12 @@ impl RecentEvents {
         };
         let brokers = self.failure_times.iter().filter(|(_, times)| is_flapping(times));
         brokers.map(|(broker, _)| *broker).collect()
+    }
+
+    /// The partitions of [`Self::unclean_elections_problem`].
+    pub(crate) fn uncleanly_elected_partitions(&self, now: Millis) -> PartitionIds {
+        let is_recent = now - self.last_unclean_time <= RECENT_MS;
+        if is_recent { self.unclean_partition_ids.clone() } else { PartitionIds::new() }
     }
 
     /// The problem of the recent unclean elections.

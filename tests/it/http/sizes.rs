@@ -169,6 +169,13 @@ async fn topics_and_disks_have_the_reported_sizes() {
         "{text}"
     );
     assert!(csv("").await.contains(",assumed\r\n"));
+    let list = client.get("/v1/partitions?topic=a&sizes=true").await.json();
+    let sizes = [0, 1].map(|index| {
+        let partition = &list["partitions"][index];
+        json!([partition["bytes"], partition["disk_bytes"]])
+    });
+    assert_eq!(sizes, [json!([11, 21]), json!([20, 39])]);
+    assert_eq!(client.get("/v1/partitions").await.json()["partitions"][0].get("bytes"), None);
 
     let disks = client.get("/v1/disks").await.json();
     let dir = |path, bytes| json!({"path": path, "is_offline": false, "bytes": bytes, "total_bytes": 1000, "usable_bytes": 400});

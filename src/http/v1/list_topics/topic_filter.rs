@@ -16,6 +16,7 @@ use crate::ids::{ApiKey, ConfigResource};
 use crate::image::{Image, TopicView};
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
+use crate::rules::health::PartitionIds;
 use crate::rules::policy::TopicPolicy;
 
 /// A listed topic needs several lookups of its configuration.
@@ -129,12 +130,13 @@ impl TopicFilter {
         files: &BrokerFiles,
         sizes: Option<&SizeMeasurement>,
         policy: Option<Arc<TopicPolicy>>,
+        uncleanly_elected: PartitionIds,
         budget: &ItemBudget,
     ) -> TopicsJson {
         let topics = RequestAuthorizer::of(view, ApiKey::Metadata);
         let configs = RequestAuthorizer::of(view, ApiKey::DescribeConfigs);
         let inherited_configs = InheritedConfigs::new(&ReadContext { image, ..*view }, files);
-        let lister = TopicLister::new(image, &inherited_configs, policy, sizes);
+        let lister = TopicLister::new(image, &inherited_configs, policy, sizes, uncleanly_elected);
         let has_configs =
             |name: &str| configs.may_also(AclOperation::DescribeConfigs, AclResource::Topic(name));
         let is_match = |topic: &TopicView<'_>| {

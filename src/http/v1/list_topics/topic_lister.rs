@@ -7,11 +7,12 @@ use crate::http::broker_configs::{Assumption, InheritedConfigs, InheritedValue};
 use crate::http::size_measurement::SizeMeasurement;
 use crate::http::v1::json_views::id;
 use crate::http::v1::partition_conditions::{
-    BrokerRacks, ConditionCounts, PartitionCondition, PartitionConditions,
+    ConditionContext, ConditionCounts, PartitionCondition, PartitionConditions,
 };
 use crate::ids::ConfigResource;
 use crate::image::{Image, TopicView};
 use crate::rules::configs::{MIN_INSYNC_REPLICAS, Overrides, overrides};
+use crate::rules::health::PartitionIds;
 use crate::rules::policy::TopicPolicy;
 
 const RETENTION_MS: &str = "retention.ms";
@@ -34,7 +35,7 @@ pub(super) struct TopicLister<'a> {
     min_isr: InheritedValue,
     retention: InheritedValue,
     cleanup_policy: InheritedValue,
-    racks: BrokerRacks,
+    context: ConditionContext,
     policy: Option<Arc<TopicPolicy>>,
     pub(super) sizes: Option<&'a SizeMeasurement>,
 }
@@ -45,13 +46,14 @@ impl<'a> TopicLister<'a> {
         inherited_configs: &InheritedConfigs<'_>,
         policy: Option<Arc<TopicPolicy>>,
         sizes: Option<&'a SizeMeasurement>,
+        uncleanly_elected: PartitionIds,
     ) -> Self {
         Self {
             image,
             min_isr: inherited_configs.value_by_name(MIN_INSYNC_REPLICAS),
             retention: inherited_configs.value_by_name(RETENTION_MS),
             cleanup_policy: inherited_configs.value_by_name(CLEANUP_POLICY),
-            racks: BrokerRacks::from_image(image),
+            context: ConditionContext::new(image, uncleanly_elected),
             policy,
             sizes,
         }
@@ -86,14 +88,14 @@ impl<'a> TopicLister<'a> {
         let min_isr = self.min_isr(topic.name());
         topic
             .partitions()
-            .any(|partition| condition.matches_partition(partition, min_isr, &self.racks))
+            .any(|partition| condition.matches_partition(partition, min_isr, &self.context))
     }
 
     pub(super) fn count_conditions(&self, topic: TopicView<'_>) -> ConditionCounts {
         let min_isr = self.min_isr(topic.name());
         let mut counts = ConditionCounts::default();
         for partition in topic.partitions() {
-            counts.add(PartitionConditions::new(partition, min_isr, &self.racks));
+            counts.add(PartitionConditions::new(partition, min_isr, &self.context));
         }
         counts
     }
