@@ -131,8 +131,11 @@ def time_travel(look: Look) -> None:
     look.go("topics")
     look.page.evaluate("() => { window.realNow = Date.now; }")
     look.page.evaluate(f"() => {{ Date.now = () => {deleted['entries'][0]['time'] + 20_000}; }}")
-    look.page.evaluate("() => { location.hash = '#/topics/gone'; }")
+    look.page.evaluate("() => { location.hash = '#/'; }")
+    look.sees(r"Topic gone was deleted at .* Its records can be saved for 40 seconds")
+    look.page.get_by_role("link", name="Its records can be saved").click()
     look.sees(r"Stop a broker now to save the records\. Brokers still have them, and delete them in 40 seconds")
+    look.sees(r"101\s+1 of 1 partition\s+It cannot be stopped safely\. 2 partitions would be below min")
     look.page.evaluate(f"() => {{ Date.now = () => {deleted['entries'][0]['time'] + 60_000}; }}")
     look.sees(r"Running brokers deleted its records at")
     look.page.evaluate("() => { Date.now = window.realNow; }")
@@ -222,7 +225,7 @@ def sizes_are_reported_or_called_unknown(look: Look) -> None:
         other.page.get_by_role("button", name="Without internal topics").click()
         other.sees(r"3\.0 MB.*2\.0 kB.*unknown.*3 topics")
         other.go("topics/b")
-        other.sees(r"Size\s+3\.0 MB\s+Size of all replicas\s+3\.0 MB")
+        other.sees(r"Size\s+3\.0 MB\s+Size of all replicas\s+3\.0 MB.*ISR\s+Size\s+0\s+healthy.*3\.0 MB")
         other.go("brokers")
         other.sees(r"3\.0 MB\s+40%")
         other.go("brokers/1")
@@ -302,6 +305,22 @@ def questions_while_a_broker_is_down(look: Look) -> None:
     look.answer(("not led by the preferred replica", ["Partitions", "Not led by preferred replica"], "orders", "/v1/partitions?state=not_preferred", "orders"))
 
 
+def a_demotion_is_no_cause_and_no_skew(look: Look) -> None:
+    look.cluster.request("/v1/brokers/103/demote", b"", "POST")
+    look.cluster.set_status(102, "FENCED")
+    try:
+        look.go("")
+        look.sees(r"down \(fenced\).*offline \(no leader\).*1 broker is demoted")
+        look.go("brokers")
+        look.sees(r"103\s+up, demoted\s+south\s+\d+\s+–.*A demotion moves leaders")
+        expect(look.main()).not_to_contain_text("A rebalance")
+        look.go("brokers/101")
+        look.sees(r"What prevents the stop: \d+ partitions would be offline.*Further effects, which do not prevent it: ")
+    finally:
+        look.cluster.set_status(102, "ALIVE")
+        look.cluster.request("/v1/brokers/103/demote", method="DELETE")
+
+
 def a_decommission_shows_its_moves(look: Look) -> None:
     look.go("moves")
     look.sees(r"No decommission or rebalance is in progress.*orders.*103 \(being added\)")
@@ -341,7 +360,7 @@ def a_controller_that_dies_is_a_problem(look: Look) -> None:
     leader = look.cluster.get("/v1/cluster")["controller"]
     dying = next(node for node in CONTROLLERS[1:] if node != leader)
     look.go("controllers")
-    look.sees(r"active controller")
+    look.sees(r"Version.*active controller.*\d\.\d+\.\d+ \(commit")
     look.cluster.kill(dying)
     look.sees(rf"{dying}\s+down")
     look.go("")
@@ -392,6 +411,7 @@ LOOKS: list[Callable[[Look], None]] = [
     a_broker_that_comes_back_leaves_no_false_problem,
     questions_while_a_broker_is_down,
     a_decommission_shows_its_moves,
+    a_demotion_is_no_cause_and_no_skew,
     older_changes_leave_none_out,
     usability.long_lists_keep_page_order_and_position,
     reading_position.position_survives_timers_that_fire_during_back,

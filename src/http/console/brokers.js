@@ -67,17 +67,17 @@ function BrokerState({ broker, faults }) {
 const SKEW_MARKED_PERCENT = 20;
 
 /**
- * Two columns: a count, and its difference from the average of the brokers that are up.
+ * Two columns: a count, and its difference from the average of some brokers.
  * @param {"Leader" | "Replica"} what
- * @param {any[]} up
+ * @param {any[]} compared
  * @returns {import("./parts.js").Column[]}
  */
-function countAndSkew(what, up) {
+function countAndSkew(what, compared) {
   const name = what.toLowerCase();
   const count = (/** @type {any} */ broker) => broker[`${name}_count`];
-  const average = up.reduce((sum, broker) => sum + count(broker), 0) / up.length;
+  const average = compared.reduce((sum, broker) => sum + count(broker), 0) / compared.length;
   const skew = (/** @type {any} */ broker) => {
-    if (broker.fenced || !(average > 0)) return "–";
+    if (!compared.includes(broker) || !(average > 0)) return "–";
     const percent = Math.round((count(broker) / average - 1) * 100);
     const sign = percent > 0 ? "+" : percent < 0 ? "−" : "";
     return html`<span class=${Math.abs(percent) >= SKEW_MARKED_PERCENT ? "attention" : ""}>${sign}${Math.abs(percent)}%</span>`;
@@ -114,6 +114,11 @@ export function Brokers() {
     <${Chips} name="state" label="State" choices=${[["", "All"], ["up", "Up"], ["down", "Down"]]} />
     <${Answer} read=${read}>${(/** @type {any} */ it) => {
       const up = it.brokers.filter((/** @type {any} */ broker) => !broker.fenced);
+      const leading = up.filter((/** @type {any} */ broker) => !broker.demoted);
+      const remedy =
+        leading.length < up.length
+          ? "A demotion moves leaders to the other brokers until it is cancelled."
+          : html`<a href=${link("moves", "plan")}>A rebalance</a> reduces it.`;
       /** @type {import("./parts.js").Column[]} */
       const columns = [
         {
@@ -130,7 +135,7 @@ export function Brokers() {
           cell: (row) => html`<${BrokerState} broker=${row} faults=${faultsOf(row.id)} />`,
         },
         { label: "Rack", sort: "rack", value: (row) => row.rack ?? "", cell: (row) => unbroken(row.rack ?? "–") },
-        ...countAndSkew("Leader", up),
+        ...countAndSkew("Leader", leading),
         ...countAndSkew("Replica", up),
         {
           label: "Out of sync",
@@ -166,7 +171,7 @@ export function Brokers() {
       }
       return html`
         <${Table} label="Brokers" columns=${columns} rows=${sorted(rows, columns, query)} keyOf=${(/** @type {any} */ row) => row.id} />
-        <p class="pages">${many(rows.length, "broker")}${up.length > 1 && html` <span class="note">Skew is the difference from the average of the brokers that are up. <a href=${link("moves", "plan")}>A rebalance</a> reduces it.</span>`}
+        <p class="pages">${many(rows.length, "broker")}${up.length > 1 && html` <span class="note">Skew is the difference from the average of the brokers that are up. ${remedy}</span>`}
           <${Csv} path="/v1/brokers" at=${address.now.at} /></p>
         <${SizeSources} read=${disks} />`;
     }}<//>

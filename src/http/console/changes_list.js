@@ -41,7 +41,11 @@ const NO_REASON = "periodic task of the controller";
  * Why the controller made a change, if the log says so.
  * @param {Entry} entry
  */
-export const reason = ({ because }) => (because === NO_REASON ? null : because);
+export function reason({ because }) {
+  // The log does not say whether the old controller has failed, or was stopped on purpose.
+  if (because === "controller failover") return "change of the active controller";
+  return because === NO_REASON ? null : because;
+}
 
 /** @param {Change} change */
 const isSetting = (change) => /^(config|quota)\./.test(change.action);
@@ -113,7 +117,7 @@ function What({ entry }) {
   return html`
     ${summary !== null && html`<${Summary} text=${summary} changes=${changes} />`}
     ${shown.map((change, at) => html`${(at > 0 || summary !== null) && html`<br />`}<${ChangeText} change=${change} />`)}
-    ${reason(entry) !== null && html` <span class="why">(${entry.because})</span>`}
+    ${reason(entry) !== null && html` <span class="why">(${reason(entry)})</span>`}
     ${rest > 0 && !isOpen && html` <button type="button" class="more" onClick=${() => open(true)}>${label}</button>`}
     ${rest > 0 && isOpen && html` <a href=${link("changes", String(entry.offset))}>and ${number(rest)} more</a>`}`;
 }
@@ -199,7 +203,14 @@ const exact = (query) => ("topic" in query ? { ...query, topic: `=${query.topic}
  */
 export function RecentChanges({ query, limit, none }) {
   const read = useAudit(new URLSearchParams({ limit: String(limit), ...query }));
-  const { data, problem } = read;
+  return html`<${ListedChanges} read=${read} query=${query} none=${none} />`;
+}
+
+/**
+ * The same for a part that was read already.
+ * @param {{ read: import("./request.js").Read, query: Record<string, string>, none: string }} props
+ */
+export function ListedChanges({ read: { data, problem }, query, none }) {
   if (data === null) {
     return problem === null || problem.status === 0
       ? html`<p class="wait">Loading …</p>`

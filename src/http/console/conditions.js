@@ -26,6 +26,7 @@ const FILTERS = /** @type {const} */ ([
   ["under_replicated", "Under-replicated"],
   ["reassigning", "Reassigning"],
   ["not_preferred", "Not led by preferred replica"],
+  ["unclean_election", "Elected uncleanly"],
   ["at_min_isr", "At min ISR"],
   ["no_spare_replica", "No spare replica"],
   ["one_rack", "All replicas in one rack"],

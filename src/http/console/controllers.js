@@ -98,6 +98,8 @@ function Replicas({ label, rows, quorum, isPast }) {
       cell: (it) => (it.lag === null ? "–" : number(it.lag)),
     },
   ];
+  if (!isPast && rows.some((it) => it.version))
+    columns.push({ label: "Version", cell: (it) => it.version ?? "unknown" });
   return html`<${Table} label=${label} columns=${columns} rows=${sorted(rows, columns, query)}
     keyOf=${(/** @type {any} */ it) => `${it.id} ${it.directory_id}`} />`;
 }

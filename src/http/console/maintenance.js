@@ -48,14 +48,20 @@ export function Maintenance({ broker, brokers }) {
 }
 
 /**
- * The total of the affected partitions. The reasons and the warnings each count only a part of it.
- * @param {{ blocking_count: number, unavoidable_count: number }} report
+ * The totals of the affected partitions. The reasons and the warnings each count only a part of them.
+ * @param {{ blocking_count: number, unavoidable_count: number, partitions: any[] }} report
  */
-function summary({ blocking_count: blocking, unavoidable_count: unavoidable }) {
-  const total = `A stop would affect ${many(blocking + unavoidable, "partition")}`;
-  if (blocking === 0 || unavoidable === 0) return `${total}.`;
-  return `${total} in all. The stop of any of their brokers affects ${number(unavoidable)} of them, so only the other ${number(blocking)} can prevent it.`;
+function summary({ blocking_count: blocking, unavoidable_count: unavoidable, partitions }) {
+  const count = blocking + unavoidable;
+  const total = `A stop would affect ${many(count, "partition")}`;
+  if (blocking === 0 || unavoidable === 0 || partitions.length < count) return `${total}.`;
+  const offline = partitions.filter((it) => it.effect === "offline").length;
+  return `${total}: ${number(offline)} offline, and ${number(count - offline)} below min.insync.replicas.`;
 }
+
+/** @param {{ title: string, sentences: string[] }} props */
+const Findings = ({ title, sentences }) =>
+  sentences.length > 0 && html`<p><b>${title}:</b>${sentences.map((text) => ` ${text}.`)}</p>`;
 
 /** @param {{ report: any }} props */
 function StopResult({ report }) {
@@ -65,8 +71,8 @@ function StopResult({ report }) {
   return html`
     <p><${State} is=${is}>${text}<//>${report.can_stop && count === 0 && html` <span class="note">No partition would be offline or below min.insync.replicas.</span>`}</p>
     ${count > 0 && html`<p>${summary(report)}</p>`}
-    ${report.reasons.map((/** @type {string} */ reason) => html`<p key=${reason}>${reason}.</p>`)}
-    ${report.warnings.map((/** @type {string} */ warning) => html`<p class="note" key=${warning}>${warning}.</p>`)}
+    <${Findings} title="What prevents the stop" sentences=${report.reasons} />
+    <${Findings} title=${report.can_stop ? "Warnings" : "Further effects, which do not prevent it"} sentences=${report.warnings} />
     ${
       rows.length > 0 &&
       html`<${Table} label="Partitions that a stop would affect" columns=${AFFECTED} rows=${rows}

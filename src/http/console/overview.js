@@ -1,20 +1,23 @@
 // How the cluster is: its problems, its size, and what changed last.
 
 import { link } from "./address.js";
-import { RecentChanges } from "./changes_list.js";
+import { ListedChanges, useAudit } from "./changes_list.js";
 import { hostAndPort, many, number } from "./format.js";
 import { Icon } from "./icons.js";
 import { Answer, BrokerLink, State, TopicLink } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
+import { RecentDeletion } from "./topic.js";
 
 /** @param {{ cluster: import("./request.js").Read, health: import("./request.js").Read }} props */
 export function Overview({ cluster, health }) {
   const { at } = useAddress();
   const it = cluster.data;
   const voters = /** @type {any[] | undefined} */ (useRead("/v1/quorum").data?.voters);
+  const changes = useAudit(new URLSearchParams({ limit: "10" }));
   // No part waits for another one, so that all requests are sent together.
   return html`
     <h1>Overview</h1>
+    ${at === null && it !== null && !it.observer && html`<${RecentDeletion} entries=${changes.data?.entries ?? []} />`}
     ${at === null && html`<${Answer} read=${health}>${(/** @type {any} */ found) => html`<${Health} health=${found} cluster=${it} />`}<//>`}
     <${Answer} read=${cluster}>${() => html`
       <${Figures} cluster=${it} voters=${voters?.length} problems=${health.data?.problems ?? []} />
@@ -23,7 +26,7 @@ export function Overview({ cluster, health }) {
     `}<//>
     ${it?.observer && at === null && html`<${Observer} report=${it.observer} />`}
     <h2>Recent changes</h2>
-    <${RecentChanges} query=${{}} limit=${10} none="No changes yet." />
+    <${ListedChanges} read=${changes} query=${{}} none="No changes yet." />
     ${it !== null && html`<p class="note">Cluster id ${it.cluster_id}, metadata.version ${it.metadata_version ?? "not set"}</p>`}`;
 }
 
@@ -95,6 +98,7 @@ const LISTS = /** @type {Record<string, string>} */ ({
   offline_partitions: link("partitions", "", { state: "offline" }),
   under_min_isr_partitions: link("partitions", "", { state: "under_min_isr" }),
   under_replicated_partitions: link("partitions", "", { state: "under_replicated" }),
+  unclean_elections: link("partitions", "", { state: "unclean_election" }),
   fenced_brokers: link("brokers", "", { state: "down" }),
   offline_racks: link("brokers", "", { state: "down" }),
   blocked_moves: link("moves"),
@@ -111,14 +115,15 @@ export function HealthState({ health: { status, problems }, cluster }) {
 
 /**
  * The node lists the most urgent problems first. Those of partitions are effects of those of brokers, so here they follow
- * them.
+ * them. A demotion is deliberate, and causes none.
  * @param {any[]} problems
  */
 function causesFirst(problems) {
   const first = problems.findIndex((it) => it.object_type === "partition");
   if (first < 0) return problems;
-  const isBroker = (/** @type {any} */ it) => Number(["broker", "rack"].includes(it.object_type));
-  return [...problems.slice(0, first), ...problems.slice(first).toSorted((a, b) => isBroker(b) - isBroker(a))];
+  const isCause = (/** @type {any} */ it) =>
+    Number(["broker", "rack"].includes(it.object_type) && it.name !== "demoted_brokers");
+  return [...problems.slice(0, first), ...problems.slice(first).toSorted((a, b) => isCause(b) - isCause(a))];
 }
 
 /**

@@ -15,6 +15,7 @@ import {
   usePage,
 } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
+import { sizeOrUnknown, useSizes } from "./sizes.js";
 
 const ROLES = /** @type {const} */ ([
   ["", "Hosted"],
@@ -53,9 +54,9 @@ const TOPIC_COLUMN = { label: "Topic", cell: (it) => html`<${TopicLink} name=${i
 
 /**
  * The partitions that match, with the filters of the address.
- * @param {{ query: Record<string, string>, none: string }} props
+ * @param {{ query: Record<string, string>, none: string, hasSizes?: boolean }} props
  */
-export function PartitionTable({ query, none }) {
+export function PartitionTable({ query, none, hasSizes = false }) {
   const { query: filters } = useAddress();
   const page = usePage();
   const asked = new URLSearchParams(query);
@@ -65,12 +66,17 @@ export function PartitionTable({ query, none }) {
       asked.set(name, value);
   }
   const size = Object.keys(query).length === 0 ? PAGE_ROWS : SECTION_ROWS;
-  const rows = useRead(`/v1/partitions?${asked}&limit=${size}&from=${page * size}`);
+  const route = `/v1/partitions?${asked}&limit=${size}&from=${page * size}`;
+  const rows = useRead(route);
+  const sizes = useSizes(hasSizes ? `${route}&sizes=true` : null);
   const lacksReplicas = rows.data?.partitions.some(
     (/** @type {any} */ it) => it.leader === null || it.isr.length < it.replicas.length,
   );
   const brokers = /** @type {any[]} */ (useRead(lacksReplicas ? "/v1/brokers" : null).data?.brokers ?? []);
   const shown = columns(brokers.filter((it) => it.fenced).map((it) => it.id));
+  const measured = (/** @type {any} */ row) =>
+    sizes.data?.partitions.find((/** @type {any} */ it) => it.topic === row.topic && it.partition === row.partition);
+  if (hasSizes) shown.push({ label: "Size", isNumber: true, cell: (it) => sizeOrUnknown(sizes, measured(it)?.bytes) });
   return html`
     <${Answer} read=${rows}>${(/** @type {any} */ it) =>
       it.total === 0

@@ -10,7 +10,7 @@ export const html = htm.bind(h);
 
 /** What changes without a commit, and so is asked again and again. */
 const WITHOUT_COMMITS =
-  /^\/v1\/(health|quorum|moves(?!\/plan)|brokers\/\d+\/can-stop|disks|topics\?.*(sizes=true|sort=size))/;
+  /^\/v1\/(health|quorum|moves(?!\/plan)|brokers\/\d+\/can-stop|disks|(topics|partitions)\?.*(sizes=true|sort=size))/;
 const ASK_EVERY_MS = 5000;
 
 /** So many answers are kept, for the Back button. */
