@@ -8,6 +8,7 @@
 //! | `send_to_leader` | sends one of YAKt's own write requests to a running cluster |
 //! | [`replica_dirs`] | the replicas on the disks of a stopped broker |
 //! | [`maintenance`] | `decommission`, `rebalance`, `moves`, `policy`, `can-stop`, `demote` |
+//! | `voters` | `add-controller`, `remove-controller` |
 //! | [`backup`] | `backup`, `restore` |
 //! | [`log_files`] | reads and writes whole metadata logs, YAKt's and Kafka's |
 //! | [`migration`] | `take-over`, `hand-back`, `migrate-in-place`, `broker-only` |
@@ -17,6 +18,7 @@
 pub(crate) mod send_to_leader;
 pub mod replica_dirs;
 pub mod maintenance;
+pub(crate) mod voters;
 pub mod backup;
 pub mod log_files;
 pub mod migration;

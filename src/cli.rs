@@ -38,23 +38,26 @@ mod strays;
 mod tail;
 mod take_over;
 mod cluster_args;
+mod parse_arguments;
+mod voters;
+mod waiting;
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context;
-use clap::error::ErrorKind;
 use clap::{Args, FromArgMatches, Parser, Subcommand};
 
 use crate::admin::recovery::stopped_node;
+use crate::build_info::RELEASE_AND_COMMIT;
 use crate::client::read_kubernetes_secrets;
 use crate::format::{self, FormatOptions, InitialControllers};
 use crate::ids::base64;
 use crate::rules::config_keys;
 use crate::settings::Settings;
 use crate::settings::suggestions::KafkaKeys;
-use crate::text_escaping::{escape_lines, quote_shell_argument};
+use crate::text_escaping::escape_lines;
 use crate::text_normalization;
 use crate::time_and_random::{Clock, RandomSource, SystemClock};
 use nonblocking_stderr::StderrLog;
@@ -65,7 +68,7 @@ const LICENSES: &str = include_str!("../THIRD-PARTY-LICENSES");
 /// The Kafka control plane as one small binary. Without a command it starts one controller, with its data in
 /// ./yakt-data, and prints the commands that start a broker.
 #[derive(Debug, Parser)]
-#[command(name = "yakt", version = crate::build_info::RELEASE_AND_COMMIT)]
+#[command(name = "yakt", version = RELEASE_AND_COMMIT)]
 struct CommandLine {
     #[command(subcommand)]
     command: Option<Command>,
@@ -98,6 +101,13 @@ enum Command {
     /// A demoted broker stays in sync, and leads only where no other replica is in sync. Exit status: 0 done, 2 the brokers
     /// cannot be stopped or the time of --wait is over, 1 error.
     Demote(maintenance::DemoteArgs),
+    /// Make a running controller a voter.
+    ///
+    /// Run it on the host of the new controller, with its properties file. With --yes, it waits up to a minute until the
+    /// controller has caught up.
+    AddController(voters::AddControllerArgs),
+    /// Remove a controller from the voters. Exit status: 0 done, 2 too few of the others run, 1 error.
+    RemoveController(voters::RemoveControllerArgs),
     /// Show the candidates of partitions without a leader, and elect the best one. That can lose records.
     ///
     /// Use it when a broker that partitions wait for does not return. Without --yes, it shows the end of each replica's log
@@ -208,7 +218,7 @@ enum Command {
     /// For a node that refuses to start because its log lacks entries that it had acknowledged, or its last vote;
     /// and for one whose directory was restored from a copy, before it is started. The missing entries are lost
     /// permanently. Brokers whose metadata log is ahead cannot register afterwards: see let-go. Never do this if
-    /// other controllers have joined since the copy was taken.
+    /// other controllers have joined since the copy was taken. The command shows no plan, and acts at once.
     AcceptLoss {
         /// The node's properties file, if it has one.
         #[arg(value_name = "FILE")]
@@ -229,6 +239,8 @@ enum Command {
     },
     /// Print the licences of YAKt and of the libraries linked into it.
     Licenses,
+    /// Print the version.
+    Version,
 }
 
 /// The node's properties file, named as Kafka's tools want it or as its servers do.
@@ -288,23 +300,18 @@ pub fn main() -> ExitCode {
     // twice the memory. The allocator has no option against them. An old kernel may not know this call.
     #[cfg(target_os = "linux")]
     rustix::thread::disable_transparent_huge_pages(true).ok();
-    let matches = command_groups::grouped_command().try_get_matches();
-    let command_line = match matches.and_then(|matches| CommandLine::from_arg_matches(&matches)) {
-        Ok(command_line) => command_line,
+    let args: Vec<_> = std::env::args_os().collect();
+    let parsed = parse_arguments::parse_arguments(args.clone()).and_then(|matches| {
+        Ok((CommandLine::from_arg_matches(&matches)?, parse_arguments::timeout(&matches)))
+    });
+    let (command_line, timeout) = match parsed {
+        Ok(parsed) => parsed,
         Err(error) => {
             let _ = error.print(); // help and version go to standard output
-            if error.kind() == ErrorKind::InvalidSubcommand
-                && let Some(file) = std::env::args().nth(1).filter(|name| Path::new(name).exists())
-            {
-                print_to_stderr(&format!(
-                    "\nTo start a node from a file: yakt run {}",
-                    quote_shell_argument(file)
-                ));
-            }
-            if let Some(hint) = list_entries::hint_for_usage_error(&error) {
+            if let Some(hint) = parse_arguments::usage_hint(&error, &args) {
                 print_to_stderr(&format!("\n{hint}"));
             }
-            return match std::env::args_os().nth(1) {
+            return match args.get(1) {
                 _ if !error.use_stderr() => ExitCode::SUCCESS,
                 // Its status 1 means that there are differences.
                 Some(command) if command == "diff" => ExitCode::from(diff::EXIT_ERROR),
@@ -312,6 +319,9 @@ pub fn main() -> ExitCode {
             };
         }
     };
+    if let Some(timeout) = timeout {
+        waiting::limit_command(timeout);
+    }
     let log = match StderrLog::start() {
         Ok(log) => log,
         Err(error) => {
@@ -338,6 +348,8 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::Doctor { node }) => return doctor::run_doctor(&node),
         Some(Command::Report(args)) => report::run_report(&args)?,
         Some(Command::CanStop(args)) => return maintenance::run_can_stop(&args),
+        Some(Command::AddController(args)) => return voters::run_add_controller(&args),
+        Some(Command::RemoveController(args)) => return voters::run_remove_controller(&args),
         Some(Command::Elect(args)) => return elect::run_elect(&args),
         Some(Command::Demote(args)) => return maintenance::run_demote(&args),
         Some(Command::Decommission(args)) => return moves::run_decommission(&args),
@@ -369,6 +381,7 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         }
         Some(Command::Manual { folder }) => completions_and_man_pages::write_man_pages(&folder)?,
         Some(Command::Licenses) => print_line(LICENSES.trim_end())?,
+        Some(Command::Version) => print_line(&format!("yakt {RELEASE_AND_COMMIT}"))?,
         Some(Command::AcceptLoss { file, config }) => {
             let settings = load_settings(file.or(config).as_deref(), &[])?;
             print_line(&block_on(stopped_node::accept_loss(settings))??)?;
@@ -483,12 +496,12 @@ fn kafka_config_keys() -> Vec<&'static str> {
 /// Runs the requests of a command on this thread.
 fn block_on<T>(future: impl Future<Output = T>) -> anyhow::Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    Ok(runtime.context("cannot start the worker threads")?.block_on(future))
+    waiting::run_requests(runtime.context("cannot start the worker threads")?, future)
 }
 
 /// The same on several threads, for commands that also work in parallel.
 fn block_on_multi_thread<T>(future: impl Future<Output = T>) -> anyhow::Result<T> {
-    Ok(worker_threads::start_command_workers()?.block_on(future))
+    waiting::run_requests(worker_threads::start_command_workers()?, future)
 }
 
 /// Prints a line, or several. Control characters are escaped, but line feeds are not: pass text from the cluster
@@ -504,13 +517,11 @@ fn print_to_stderr(text: &str) {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]
     fn command_line_is_consistent() {
-        CommandLine::command().debug_assert();
+        parse_arguments::command_line_parser().debug_assert();
     }
 
     #[test]

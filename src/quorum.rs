@@ -85,6 +85,7 @@ pub(crate) use log::free_space::{DiskReserve, DiskSpace};
 use log::open_store::LogStore;
 use membership::add_remove_voters::VoterManager;
 pub use membership::bootstrap_check::voters_with_log;
+pub(crate) use membership::join::request_to_add_node;
 pub use offline::committed_state::{OfflineStore, accept_loss, is_empty, known_directory};
 pub use offline::import_log::import_log;
 pub(crate) use offline::replay::{LeftOutRecords, ReplayFallback};

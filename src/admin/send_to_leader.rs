@@ -13,6 +13,7 @@ use serde::Serialize;
 use super::inspect::observe::ask_read_only_controller;
 use crate::api::yakt_only::{YaktRequest, YaktResponse};
 use crate::client::kafka_client::BootstrapControllers;
+use crate::client::pending_requests::PendingRequest;
 use crate::controller::forwarded_request_codec::{
     CHANGE_KEY, COMMAND_VERSION, UNKNOWN_REQUEST, decode_report, encode_change, named_operation,
     take_done,
@@ -85,7 +86,7 @@ fn decode_response(body: Bytes) -> Result<YaktResponse> {
 }
 
 /// The servers with the leader before them, and the cluster id. `None`: they are Apache's controllers.
-async fn with_leader_first(
+pub(super) async fn with_leader_first(
     controllers: &BootstrapControllers,
 ) -> Result<Option<(BootstrapControllers, String)>> {
     let cluster = controllers.send_to_any_controller(async |mut client| {
@@ -113,6 +114,7 @@ async fn send_change<T>(
     let request = encode_change(cluster_id, &caller, change)?;
     let security = &controllers.security;
     let mut last_error = anyhow!("no controller address was given");
+    let mut pending = None;
     for _ in 0..ROUNDS_MAX {
         let mut has_follower = false;
         for server in &controllers.servers {
@@ -141,6 +143,7 @@ async fn send_change<T>(
         if !has_follower {
             break;
         }
+        pending.get_or_insert_with(PendingRequest::begin_for_leader);
         tokio::time::sleep(RETRY_BACKOFF).await;
     }
     Err(last_error).context("no leader found among the given controllers")

@@ -1,7 +1,7 @@
 //! Arguments that select a cluster, and the login for it.
 
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::sync::{LazyLock, Mutex};
 use std::thread;
 
 use anyhow::{bail, ensure};
@@ -13,22 +13,66 @@ use crate::admin::inspect::observe::inherit_keys_from;
 use crate::client::cluster_address::ClusterAddress;
 use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::BootstrapControllers;
+use crate::input_grammar::parse_addresses;
 use crate::locks::lock;
 use crate::settings::Settings;
+
+/// The default of `--command-config`.
+const COMMAND_CONFIG_VARIABLE: &str = "YAKT_COMMAND_CONFIG";
+
+/// The options that Kafka's tools have too.
+#[derive(Clone, Debug, Args)]
+pub(super) struct ConnectionArgs {
+    /// Addresses of controllers, as for Kafka's tools.
+    #[arg(long, value_name = "HOST:PORT,...", value_parser = check_addresses)]
+    pub(super) bootstrap_controller: Option<String>,
+    /// Client properties file with security settings, as for Kafka's tools; by default the file that YAKT_COMMAND_CONFIG
+    /// names, or else the node's properties file.
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+}
+
+impl ConnectionArgs {
+    /// The file of `--command-config`, or of its variable. An empty variable counts as not set.
+    pub(super) fn command_config(&self) -> Option<&Path> {
+        static FROM_VARIABLE: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
+            let value = std::env::var_os(COMMAND_CONFIG_VARIABLE);
+            value.filter(|value| !value.is_empty()).map(PathBuf::from)
+        });
+        self.command_config.as_deref().or(FROM_VARIABLE.as_deref())
+    }
+
+    /// The controllers at the given addresses, or else those that this node knows. By default it has the login.
+    pub(super) fn controllers_of_node(
+        &self,
+        settings: &Settings,
+    ) -> anyhow::Result<BootstrapControllers> {
+        let addresses = self.bootstrap_controller.as_deref().map(parse_addresses).transpose();
+        let servers = addresses
+            .map_err(anyhow::Error::msg)?
+            .map(|addresses| addresses.into_iter().map(|it| (it.host, it.port)).collect());
+        BootstrapControllers::find(servers, None, self.command_config(), settings)
+    }
+}
+
+fn check_addresses(text: &str) -> Result<String, String> {
+    if ClusterAddress::is_path(text) {
+        return Err("it must be HOST:PORT, or several separated by commas".to_owned());
+    }
+    parse_addresses(text).map(|_| text.to_owned())
+}
 
 #[derive(Debug, Args)]
 pub(super) struct ClusterArgs {
     /// Addresses of controllers or of their HTTP listeners, or the properties file of a controller or a broker; by
     /// default the node that the environment variables configure, or a node with default settings on this machine.
-    #[arg(value_name = "HOST:PORT,...|FILE")]
+    #[arg(value_name = "HOST:PORT,...|FILE", conflicts_with = "bootstrap_controller")]
     at: Option<String>,
     /// The properties file.
-    #[arg(short, long, value_name = "FILE", conflicts_with = "at")]
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["at", "bootstrap_controller"])]
     config: Option<PathBuf>,
-    /// Client properties file with security settings, as for Kafka's tools; by default those of the node's
-    /// properties file.
-    #[arg(long, value_name = "FILE")]
-    command_config: Option<PathBuf>,
+    #[command(flatten)]
+    connection: ConnectionArgs,
     /// What `http_client` has found instead of an HTTP listener, so that the addresses are probed only once.
     #[arg(skip)]
     identified: Mutex<Option<BootstrapControllers>>,
@@ -40,7 +84,7 @@ impl ClusterArgs {
         let Some(addresses) = self.addresses() else { return Ok(None) };
         Ok(
             match block_on_new_thread(|| {
-                ClusterAddress::detect_protocol(addresses, self.command_config.as_deref())
+                ClusterAddress::detect_protocol(addresses, self.command_config())
             })? {
                 ClusterAddress::Http(client) => Some(client),
                 ClusterAddress::Controllers(controllers) => {
@@ -56,7 +100,7 @@ impl ClusterArgs {
         if let Some(controllers) = lock(&self.identified).take() {
             return Ok(controllers);
         }
-        let command_config = self.command_config.as_deref();
+        let command_config = self.command_config();
         if let Some(addresses) = self.addresses() {
             return block_on_new_thread(|| async {
                 ClusterAddress::detect_protocol(addresses, command_config)
@@ -82,12 +126,15 @@ impl ClusterArgs {
 
     /// The file of `--command-config`.
     pub(super) fn command_config(&self) -> Option<&Path> {
-        self.command_config.as_deref()
+        self.connection.command_config()
     }
 
     /// Takes the addresses or the file from an argument that clap has given to an optional one before it.
     pub(super) fn set_location(&mut self, location: String) -> anyhow::Result<()> {
-        ensure!(self.at.is_none() && self.config.is_none(), "unexpected argument {location}");
+        ensure!(
+            self.addresses().is_none() && self.file().is_none(),
+            "unexpected argument {location}"
+        );
         self.at = Some(location);
         Ok(())
     }
@@ -100,7 +147,8 @@ impl ClusterArgs {
 
     /// The addresses, if any are named.
     pub(super) fn addresses(&self) -> Option<&str> {
-        self.at.as_deref().filter(|location| !ClusterAddress::is_path(location))
+        let argument = self.at.as_deref().filter(|location| !ClusterAddress::is_path(location));
+        argument.or(self.connection.bootstrap_controller.as_deref())
     }
 }
 

@@ -2,9 +2,7 @@
 
 use std::fmt::Write as _;
 
-use clap::{Command, CommandFactory};
-
-use super::CommandLine;
+use clap::Command;
 
 /// The headings, with their commands in the order of the list.
 const GROUPS: &[(&str, &[&str])] = &[
@@ -12,6 +10,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Health and history", &["status", "observe", "tail", "diff", "dump", "grafana", "report"]),
     ("Topic policies", &["policy"]),
     ("Broker maintenance", &["can-stop", "demote"]),
+    ("Voters", &["add-controller", "remove-controller"]),
     ("Partition moves", &["decommission", "rebalance", "replication-factor", "moves"]),
     (
         "Backup and recovery",
@@ -21,15 +20,14 @@ const GROUPS: &[(&str, &[&str])] = &[
         "Migration",
         &["take-over", "hand-back", "migrate-in-place", "split", "broker-only", "export"],
     ),
-    ("Other", &["completions", "manual", "licenses"]),
+    ("Other", &["completions", "manual", "licenses", "version"]),
 ];
 
 const TEMPLATE: &str =
     "{about-with-newline}\n{usage-heading} {usage}{after-help}\n\nOptions:\n{options}";
 
-/// The parser of the command line, with the grouped list as its help.
-pub(super) fn grouped_command() -> Command {
-    let command = CommandLine::command();
+/// Makes the grouped list the help of this parser.
+pub(super) fn with_grouped_help(command: Command) -> Command {
     let list = format_command_list(&command);
     command.help_template(TEMPLATE).after_help(list)
 }
@@ -56,11 +54,12 @@ fn format_command_list(root: &Command) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::parse_arguments::command_line_parser;
 
     #[test]
     fn each_command_is_in_one_group() {
-        let help = grouped_command().render_long_help().to_string();
-        for command in CommandLine::command().get_subcommands() {
+        let help = with_grouped_help(command_line_parser()).render_long_help().to_string();
+        for command in command_line_parser().get_subcommands() {
             let name = command.get_name();
             let lines = help.lines().filter(|line| line.starts_with(&format!("  {name} ")));
             assert_eq!(lines.count(), 1, "{name} must be in GROUPS once:\n{help}");

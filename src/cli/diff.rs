@@ -1,12 +1,13 @@
 //! `yakt diff`: shows the differences between two states.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use serde_json::Value;
 
+use super::cluster_args::ConnectionArgs;
 use super::history_source::{HistorySource, TimeOption, print_warning};
 use super::nonblocking_stderr::StderrLog;
 use super::stdout_lines::{Lines, StdoutClosed, error_text};
@@ -31,7 +32,7 @@ pub(super) struct DiffArgs {
     from: Option<String>,
     /// The newer state; by default that of the node that the environment variables configure, or of a node with
     /// default settings on this machine.
-    #[arg(value_name = "TO", conflicts_with = "since")]
+    #[arg(value_name = "TO", conflicts_with_all = ["since", "bootstrap_controller"])]
     to: Option<String>,
     /// Compare the state at a time like 10m, yesterday or '2026-11-24 08:10' (UTC unless it has a zone), or at an offset,
     /// with the present one.
@@ -46,10 +47,8 @@ pub(super) struct DiffArgs {
     /// Print JSON, one object per line.
     #[arg(long)]
     json: bool,
-    /// Client properties file with security settings, as for Kafka's tools; by default those of the node's
-    /// properties file.
-    #[arg(long, value_name = "FILE")]
-    command_config: Option<PathBuf>,
+    #[command(flatten)]
+    connection: ConnectionArgs,
 }
 
 /// Prints the differences. The exit status is that of `diff`: 0 if there are none, 1 if there are some, 2
@@ -79,13 +78,19 @@ fn compare_states(args: &DiffArgs) -> anyhow::Result<bool> {
     };
     args.since.iter().chain(&args.until).for_each(TimeOption::warn_about_default_zone);
     let until_option = args.until.as_ref().filter(|option| !option.is_now());
+    let addresses = args.connection.bootstrap_controller.as_deref();
+    anyhow::ensure!(
+        args.since.is_none() || args.from.is_none() || addresses.is_none(),
+        "with --since, name the cluster either as FROM or with --bootstrap-controller"
+    );
     let states = match &args.since {
-        None => {
-            Some((load_image(args, args.from.as_deref())?, load_image(args, args.to.as_deref())?))
-        }
+        None => Some((
+            load_image(args, args.from.as_deref())?,
+            load_image(args, args.to.as_deref().or(addresses))?,
+        )),
         Some(since_option) => match block_on_multi_thread(HistorySource::open(
-            args.from.as_deref(),
-            args.command_config.as_deref(),
+            args.from.as_deref().or(addresses),
+            args.connection.command_config(),
         ))?? {
             HistorySource::Http(client) => {
                 block_on_multi_thread(read_from_node(
@@ -201,7 +206,7 @@ fn load_image(args: &DiffArgs, location: Option<&str>) -> anyhow::Result<Image> 
         if location.is_some() { Default::default() } else { load_settings(None, &[])? };
     let source = block_on_multi_thread(MetadataSource::open(
         location,
-        args.command_config.as_deref(),
+        args.connection.command_config(),
         &local_settings,
     ))?;
     let source = source.with_context(|| location.unwrap_or("this machine's node").to_owned())?;

@@ -1,10 +1,11 @@
 //! `yakt dump`: records as lines of JSON, as `kafka-dump-log --cluster-metadata-decoder` names them.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use clap::Args;
 use serde_json::{Map, Value, json};
 
+use super::cluster_args::ConnectionArgs;
 use super::log_start::LogStartCheck;
 use super::stdout_lines::Lines;
 use super::{block_on_multi_thread, load_settings};
@@ -23,28 +24,27 @@ pub(super) struct DumpArgs {
     /// A .log or .checkpoint file of Kafka's, a controller's directory, a node's properties file, or addresses of
     /// running controllers; by default the node that the environment variables configure, or a node with default
     /// settings on this machine.
-    #[arg(value_name = "FILE|DIR|HOST:PORT,...")]
+    #[arg(value_name = "FILE|DIR|HOST:PORT,...", conflicts_with = "bootstrap_controller")]
     at: Option<String>,
     /// A node's properties file.
-    #[arg(short, long, value_name = "FILE", conflicts_with = "at")]
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["at", "bootstrap_controller"])]
     config: Option<String>,
     /// Print the records of the log instead of the current state. Running controllers send those since their last snapshot.
     #[arg(long)]
     log: bool,
-    /// Client properties file with security settings, as for Kafka's tools; by default those of the node's
-    /// properties file.
-    #[arg(long, value_name = "FILE")]
-    command_config: Option<PathBuf>,
+    #[command(flatten)]
+    connection: ConnectionArgs,
 }
 
 /// Prints each record on a line of its own. It stops at damaged data, with an error that names the position.
 pub(super) fn run_dump(args: &DumpArgs) -> anyhow::Result<()> {
-    let location = args.at.as_deref().or(args.config.as_deref());
+    let addresses = args.connection.bootstrap_controller.as_deref();
+    let location = args.at.as_deref().or(args.config.as_deref()).or(addresses);
     let local_settings =
         if location.is_some() { Default::default() } else { load_settings(None, &[])? };
     let mut lines = Lines::new();
     let print = if args.log { print_log } else { print_state };
-    let result = print(location, args.command_config.as_deref(), &local_settings, &mut lines);
+    let result = print(location, args.connection.command_config(), &local_settings, &mut lines);
     // All readable records are printed before the error.
     lines.flush()?;
     result

@@ -36,7 +36,7 @@ pub(super) struct ElectArgs {
     #[arg(long, value_name = "ID")]
     broker: Option<i32>,
     /// Elect the leaders. Without this option, only the plan is shown.
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     /// List up to 1,000 partitions instead of 20.
     #[arg(long)]

@@ -26,7 +26,7 @@ pub(super) struct HandBackArgs {
     #[arg(long, value_name = "ID,...", value_delimiter = ',', value_parser = parse_number_entry, required = true)]
     to: Vec<i32>,
     /// Migrate. Without this option, only the state of the controllers is shown.
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
 }
 

@@ -4,12 +4,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
-use tokio::time::Instant;
 
 use super::backup::parse_bounded_duration;
 use super::cluster_args::ClusterArgs;
 use super::list_entries::parse_number_entry;
 use super::stdout_lines::{StdoutClosed, escape_strings};
+use super::waiting::TimeLimit;
 use super::{block_on, print_line, print_to_stderr};
 use crate::admin::send_to_leader::send_operation;
 use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest};
@@ -27,8 +27,6 @@ use crate::time_and_random::RandomSource;
 const EXIT_REFUSED: u8 = 2;
 /// Most partitions that are listed without `--all`.
 const LISTED_MAX: usize = 20;
-/// Pause between two requests of `--wait`.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 pub(super) struct CanStopArgs {
@@ -60,7 +58,7 @@ pub(super) struct DemoteArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
     /// Demote the brokers. Without this option or --if-can-stop, only the effect is shown.
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     /// Demote the brokers only if none of them is demoted, and they can be stopped together with all demoted brokers.
     #[arg(long, conflicts_with = "cancel")]
@@ -92,7 +90,7 @@ pub(super) fn run_can_stop(args: &CanStopArgs) -> anyhow::Result<ExitCode> {
     let check = async || send_operation(&controllers, &operation).await;
     let report = block_on(async {
         let first_report = check().await?;
-        Polling::new(args.wait).repeat_request(first_report, check, refusal_reasons).await
+        TimeLimit::of_wait(args.wait).repeat_request(Ok(first_report), check, refusal_reasons).await
     })??;
     let text = if args.json {
         serde_json::to_string_pretty(&report)?
@@ -118,11 +116,11 @@ pub(super) fn run_demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
             .await
     };
     let report = block_on(async {
-        let poller = Polling::new(args.wait);
+        let limit = TimeLimit::of_wait(args.wait);
         let first_report = send(action).await?;
         let refusal = |report: &DemotionReport| refusal_reasons(report.refusal()?);
         let change_report =
-            poller.repeat_request(first_report, async || send(action).await, refusal).await?;
+            limit.repeat_request(Ok(first_report), async || send(action).await, refusal).await?;
         if change_report.refusal().is_some() {
             return anyhow::Ok(change_report);
         }
@@ -134,7 +132,7 @@ pub(super) fn run_demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
             (!report.is_settled()).then(|| sentences.join(". "))
         };
         let show = async || send(MaintenanceAction::Show).await;
-        let last_report = poller.repeat_request(change_report, show, unsettled_reason).await?;
+        let last_report = limit.repeat_request(Ok(change_report), show, unsettled_reason).await?;
         // A warning of a demotion still matters once the leaders have moved. One of a cancellation only explains the wait.
         let warnings = if args.cancel { last_report.warnings } else { first_warnings };
         Ok(DemotionReport { stop_check, warnings, ..last_report })
@@ -161,43 +159,6 @@ pub(super) fn print_outcome(text: &str, is_success: bool) -> anyhow::Result<Exit
     match print_line(text) {
         Err(error) if !error.is::<StdoutClosed>() => Err(error),
         _ => Ok(if is_success { ExitCode::SUCCESS } else { ExitCode::from(EXIT_REFUSED) }),
-    }
-}
-
-/// The time limit of `--wait`.
-struct Polling {
-    started_at: Instant,
-    timeout: Duration,
-}
-
-impl Polling {
-    fn new(wait: Option<Option<Duration>>) -> Self {
-        let timeout = wait.map_or(Duration::ZERO, |timeout| timeout.unwrap_or(Duration::MAX));
-        Self { started_at: Instant::now(), timeout }
-    }
-
-    /// Repeats a request while its response has an obstacle, and returns the last result. Errors are retried too: the request has
-    /// succeeded before, and the controllers may be restarting.
-    async fn repeat_request<T>(
-        &self,
-        first_response: T,
-        request: impl AsyncFn() -> anyhow::Result<T>,
-        obstacle: impl Fn(&T) -> Option<String>,
-    ) -> anyhow::Result<T> {
-        let mut result = anyhow::Ok(first_response);
-        let mut last_message = String::new();
-        while self.started_at.elapsed() < self.timeout {
-            let message =
-                result.as_ref().map_or_else(|error| Some(format!("{error:#}")), &obstacle);
-            let Some(message) = message else { break };
-            if message != last_message {
-                print_to_stderr(&format!("Waiting: {}.", message.trim_end_matches('.')));
-                last_message = message;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-            result = request().await;
-        }
-        result
     }
 }
 

@@ -4,13 +4,16 @@ pub(super) mod report_text;
 mod wait;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::{Context, bail};
 use clap::Args;
 
+use super::backup::parse_bounded_duration;
 use super::cluster_args::ClusterArgs;
 use super::history_source::print_warning;
 use super::list_entries::{parse_name_entry, parse_number_entry};
+use super::waiting::TimeLimit;
 use super::{block_on, print_line, print_to_stderr};
 use crate::admin::maintenance;
 use crate::api::yakt_only::{MovesAction, MovesRequest};
@@ -39,7 +42,7 @@ pub(super) struct DecommissionArgs {
     #[arg(long)]
     force: bool,
     /// Begin. Without this option, only the plan is shown.
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     /// End the decommission: running moves are taken back, and the brokers get new partitions again.
     #[arg(long, conflicts_with_all = ["to", "allow_fewer_racks", "force", "throttle", "wait"])]
@@ -60,7 +63,7 @@ pub(super) struct RebalanceArgs {
     #[arg(long)]
     leaders_only: bool,
     /// Begin. Without this option, only the plan is shown.
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     /// End the rebalance: running moves are taken back.
     #[arg(long, conflicts_with_all = ["topics", "exclude", "leaders_only", "throttle", "wait"])]
@@ -90,7 +93,7 @@ pub(super) struct ReplicationFactorArgs {
     #[arg(long)]
     force: bool,
     /// Begin. Without this option, only the plan is shown.
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     /// End the change of these topics, or without --topic of all, whatever their factor: running copies are taken back.
     #[arg(long, conflicts_with_all = ["allow_fewer_racks", "force", "throttle", "wait"])]
@@ -120,10 +123,10 @@ struct SharedMoveArgs {
     /// Bytes per second that each broker may send and receive for moves, such as 80MB. An operation begins with 50MB.
     #[arg(long, value_name = "RATE", value_parser = ThrottleOption::parse)]
     throttle: Option<ThrottleOption>,
-    /// Show the progress until the moves end, then the result. The exit status is 2 if they are cancelled, or rest
-    /// because they are blocked or paused.
-    #[arg(long)]
-    wait: bool,
+    /// Show the progress until the moves end, at most for this time, such as 10m; then the result. The exit status is 2 if
+    /// the time is over, or if the moves are cancelled, blocked or paused.
+    #[arg(long, value_name = "TIME", value_parser = parse_bounded_duration)]
+    wait: Option<Option<Duration>>,
     /// List up to 1,000 partitions instead of 20.
     #[arg(long)]
     all: bool,
@@ -271,7 +274,7 @@ fn send_moves_request(
     action: MovesAction,
     is_dry_run: bool,
 ) -> anyhow::Result<ExitCode> {
-    if args.wait && is_dry_run {
+    if args.wait.is_some() && is_dry_run {
         bail!("--wait needs --yes, because a plan alone moves nothing");
     }
     if let Some(ThrottleOption { warning: Some(warning), .. }) = &args.throttle {
@@ -285,8 +288,12 @@ fn send_moves_request(
         is_command: true,
     };
     let (report, refusal) = block_on(maintenance::change_moves(&controllers, request))??;
-    if args.wait && refusal.is_none() {
-        let (report, code) = block_on(wait::wait_for_completion(&controllers, report))??;
+    if args.wait.is_some() && refusal.is_none() {
+        let (report, code) = block_on(wait::wait_for_completion(
+            &controllers,
+            report,
+            &TimeLimit::of_wait(args.wait),
+        ))??;
         print_report(args, &MovesAction::Show, &report, false)?;
         return Ok(code);
     }

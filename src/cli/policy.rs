@@ -26,7 +26,7 @@ pub(super) struct PolicyArgs {
     #[command(flatten)]
     choice: PolicyChoice,
     /// Make the change. Without this option, --file, --clear and --unprotect only show it.
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     /// List up to 10,000 violations and topics instead of 20.
     #[arg(long)]

@@ -15,7 +15,7 @@ pub(super) struct BrokerOnlyArgs {
     #[arg(short, long, value_name = "FILE")]
     config: PathBuf,
     /// Make the changes. Without this option, they are only shown.
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
     /// Put the old files back. This works until the broker has connected to YAKt.
     #[arg(long, conflicts_with = "yes")]

@@ -4,6 +4,7 @@
 //! file, because an error can quote a configuration.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::fs::OpenOptions;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -65,7 +66,7 @@ pub(super) fn run_report(args: &ReportArgs) -> Result<()> {
     ))
 }
 
-/// The parts with their titles.
+/// The parts with their titles. Each begins with its source.
 fn collect_parts(cluster: &ClusterArgs) -> Vec<(&'static str, Result<String>)> {
     let status = status_text(cluster);
     // A broker's file, and an invalid one, can still name the controllers.
@@ -73,33 +74,77 @@ fn collect_parts(cluster: &ClusterArgs) -> Vec<(&'static str, Result<String>)> {
         None => load_settings(cluster.file().as_deref(), &[]).ok(),
         Some(_) => None,
     };
-    let http = find_http_client(cluster, settings.as_ref());
-    let client = || http.as_ref().map_err(|error| anyhow!("{error:#}"));
-    let json = |path| block_on(client()?.request_json(Method::GET, path))?;
-    let json_text = |path| anyhow::Ok(serde_json::to_string_pretty(&json(path)?)?);
-    let metrics = || match (&http, &settings) {
-        (Err(_), Some(settings @ Settings { yakt_http_metrics_listeners: listeners, .. }))
-            if !listeners.is_empty() =>
-        {
-            let address = listeners[0].to_string();
-            let client = HttpClient::at(Some(&address), cluster.command_config(), settings)?;
-            block_on(client.request_text("/metrics"))?
-        }
-        _ => block_on(client()?.request_text("/metrics"))?,
+    let own_settings = settings.as_ref().filter(|it| it.given.contains_key("node.id"));
+    let own_id = own_settings.map(|settings| i64::from(settings.node_id.0));
+    let http = find_http_client(cluster, settings.as_ref()).map(HttpSource::identify);
+    let other_node = http.as_ref().ok().and_then(|source| source.node_id).zip(own_id);
+    let other_node = other_node.filter(|(id, own_id)| id != own_id);
+    if let Some((id, own_id)) = other_node {
+        print_warning(&format!(
+            "node {own_id} does not answer over HTTP, so parts of the report describe node {id}; each part names its source"
+        ));
+    }
+    let source = || http.as_ref().map_err(|error| anyhow!("{error:#}"));
+    let json = |path, format: fn(&Value) -> String| {
+        let source = source()?;
+        let json = block_on(source.client.request_json(Method::GET, path))??;
+        Ok(with_source(source, &format(&json)))
     };
+    let json_text = |path| json(path, |json| format!("{json:#}"));
+    let own_metrics = || {
+        let settings = settings.as_ref().filter(|_| http.is_err() || other_node.is_some())?;
+        let address = settings.yakt_http_metrics_listeners.first()?.to_string();
+        let client = HttpClient::at(Some(&address), cluster.command_config(), settings).ok()?;
+        let text = block_on(client.request_text("/metrics")).ok()?.ok()?;
+        Some(Ok(with_source(client, &text)))
+    };
+    let metrics = own_metrics().unwrap_or_else(|| {
+        let source = source()?;
+        Ok(with_source(source, &block_on(source.client.request_text("/metrics"))??))
+    });
+    let file = cluster.file().map(|file| format!("{} and ", file.display())).unwrap_or_default();
+    let local_source = format!("{file}the environment of this command");
+    let status_source = cluster
+        .addresses()
+        .map_or_else(|| format!("the controllers in {local_source}"), str::to_owned);
     vec![
-        ("Versions", Ok(format_versions())),
-        ("Configuration", format_configuration(cluster)),
-        ("Status", status),
+        ("Versions", Ok(with_source("this command and its host", &format_versions()))),
+        ("Configuration", format_configuration(cluster).map(|it| with_source(local_source, &it))),
+        ("Status", status.map(|text| with_source(status_source, &text))),
         ("Cluster", json_text("/v1/cluster")),
         ("Quorum", json_text("/v1/quorum")),
         ("Brokers", json_text("/v1/brokers")),
-        (
-            "Dynamic defaults",
-            json("/v1/brokers/default/configs").map(|json| format_defaults(&json)),
-        ),
-        ("Metrics", metrics()),
+        ("Dynamic defaults", json("/v1/brokers/default/configs", format_defaults)),
+        ("Metrics", metrics),
     ]
+}
+
+fn with_source(source: impl fmt::Display, text: &str) -> String {
+    format!("Source: {source}\n{text}")
+}
+
+/// The HTTP listener that the report reads, and its node.
+struct HttpSource {
+    client: HttpClient,
+    /// `None`: it is an observer, or has not told its id.
+    node_id: Option<i64>,
+}
+
+impl HttpSource {
+    fn identify(client: HttpClient) -> Self {
+        let cluster = block_on(client.request_json(Method::GET, "/v1/cluster")).flatten();
+        let node_id = cluster.ok().and_then(|cluster| cluster["node_id"].as_i64());
+        Self { client, node_id: node_id.filter(|id| *id >= 0) }
+    }
+}
+
+impl fmt::Display for HttpSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.node_id {
+            Some(id) => write!(f, "node {id} at {}", self.client),
+            None => self.client.fmt(f),
+        }
+    }
 }
 
 /// Those of this command and this machine. The status has those of the controllers.

@@ -54,7 +54,7 @@ pub(super) struct RestoreArgs {
     #[arg(long)]
     empty: bool,
     /// Restore the selected objects. Without this option, they are only shown.
-    #[arg(long)]
+    #[arg(short, long)]
     yes: bool,
 }
 

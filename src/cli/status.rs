@@ -1,16 +1,21 @@
 //! `yakt status`: shows whether quorum, brokers and partitions are healthy, on one screen.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
 
+use super::backup::parse_bounded_duration;
 use super::cluster_args::ClusterArgs;
+use super::waiting::TimeLimit;
 use super::{block_on, print_line};
 use crate::admin::inspect::{
     self, ClusterStatus, ProbedVoter, QuorumStatus, StatusDetails, VoterStatus,
 };
+use crate::client::cluster_address::ClusterAddress;
 use crate::client::kafka_client::BootstrapControllers;
 use crate::describe::many;
 use crate::ids::{BrokerId, listed};
@@ -28,6 +33,9 @@ const NAMED_MAX: usize = 10;
 pub(super) struct StatusArgs {
     #[command(flatten)]
     cluster_options: ClusterArgs,
+    /// Wait until the cluster is healthy, also while no controller answers; at most for this time, such as 10m.
+    #[arg(long, value_name = "TIME", value_parser = parse_bounded_duration)]
+    wait: Option<Option<Duration>>,
     /// Print the status as JSON, for scripts.
     #[arg(long)]
     json: bool,
@@ -36,7 +44,21 @@ pub(super) struct StatusArgs {
 /// Prints the state of the cluster. The exit status is 0 if it is healthy, 2 if not, and 1 if no controller
 /// answers.
 pub(super) fn run_status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
-    let (status, details, probed_voters) = fetch_status(&args.cluster_options)?;
+    let (cluster, limit) = (&args.cluster_options, TimeLimit::of_wait(args.wait));
+    let source = Cell::new(Some(find_source(cluster)?));
+    // After an error the protocol is detected again, because an address that did not answer may not have shown it.
+    let request = async || {
+        let known_source = source.take().map_or_else(|| find_source(cluster), Ok)?;
+        let result = Box::pin(fetch_status(cluster, &known_source)).await;
+        result.inspect(|_| source.set(Some(known_source)))
+    };
+    let (status, details, probed_voters) = block_on(async {
+        let obstacle = |(status, ..): &(ClusterStatus, _, _)| {
+            let summaries: Vec<_> = status.health.problems.iter().map(|it| &*it.summary).collect();
+            (!summaries.is_empty()).then(|| summaries.join(". "))
+        };
+        limit.repeat_request(request().await, &request, obstacle).await
+    })??;
     print_line(&if args.json {
         format_json(&status, &details, &probed_voters)?
     } else {
@@ -48,37 +70,44 @@ pub(super) fn run_status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
 
 /// What the command prints without `--json`.
 pub(super) fn status_text(cluster: &ClusterArgs) -> anyhow::Result<String> {
-    let (status, details, probed_voters) = fetch_status(cluster)?;
+    let (status, details, probed_voters) =
+        block_on(fetch_status(cluster, &find_source(cluster)?))??;
     Ok(format_status(&status, &details, &probed_voters))
 }
 
+/// The listeners to ask. It fails only for invalid arguments and files, and at the end of `--timeout`.
+fn find_source(cluster: &ClusterArgs) -> anyhow::Result<ClusterAddress> {
+    Ok(match cluster.http_client()? {
+        Some(client) => ClusterAddress::Http(client),
+        None => ClusterAddress::Controllers(cluster.bootstrap_controllers()?),
+    })
+}
+
 /// The state of the cluster. The voters are probed if YAKt's controllers have no leader.
-fn fetch_status(
+async fn fetch_status(
     cluster: &ClusterArgs,
+    source: &ClusterAddress,
 ) -> anyhow::Result<(ClusterStatus, StatusDetails, Vec<ProbedVoter>)> {
-    let (status, details, controllers) = match cluster.http_client()? {
-        Some(client) => (
-            block_on(inspect::status_over_http(&client))??,
-            block_on(inspect::details_over_http(&client))??,
-            None,
-        ),
-        None => {
-            let controllers = cluster.bootstrap_controllers()?;
-            let (status, details) = block_on(inspect::status_with_details(&controllers))??;
-            (status, details, Some(controllers))
+    let (status, details) = match source {
+        ClusterAddress::Http(client) => {
+            (inspect::status_over_http(client).await?, inspect::details_over_http(client).await?)
+        }
+        ClusterAddress::Controllers(controllers) => {
+            inspect::status_with_details(controllers).await?
         }
     };
     if status.quorum.is_some() || details.observer.is_some() {
         return Ok((status, details, Vec::new()));
     }
-    let BootstrapControllers { security, .. } = match controllers {
-        Some(controllers) => controllers,
-        None => {
+    let security = match source {
+        ClusterAddress::Controllers(controllers) => controllers.security.clone(),
+        ClusterAddress::Http(_) => {
             let settings = Settings::default();
             BootstrapControllers::find(Some(Vec::new()), None, cluster.command_config(), &settings)?
+                .security
         }
     };
-    let voters = block_on(inspect::probe_voters(&details.voters, &security, &status.cluster_id))?;
+    let voters = inspect::probe_voters(&details.voters, &security, &status.cluster_id).await;
     Ok((status, details, voters))
 }
 

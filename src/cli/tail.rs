@@ -1,12 +1,12 @@
 //! `yakt tail`: prints each change with its origin as it happens, one per line.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use serde_json::Value;
 
 use super::block_on_multi_thread;
+use super::cluster_args::ConnectionArgs;
 use super::history_source::{HistorySource, TimeOption, print_warning};
 use super::log_start::LogStartCheck;
 use super::stdout_lines::{Lines, wait_until_closed};
@@ -29,10 +29,10 @@ pub(super) struct TailArgs {
     /// An address of a node, which is followed; or a controller's directory or a .log file of Kafka's, which is printed
     /// to its end. A properties file without a filter means -c FILE --until now. By default the node that the
     /// environment variables configure, or a node with default settings on this machine.
-    #[arg(value_name = "HOST:PORT,...|FILE|DIR")]
+    #[arg(value_name = "HOST:PORT,...|FILE|DIR", conflicts_with = "bootstrap_controller")]
     at: Option<String>,
     /// The properties file of the node to follow.
-    #[arg(short, long, value_name = "FILE", conflicts_with = "at")]
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["at", "bootstrap_controller"])]
     config: Option<String>,
     /// Start at a time like 10m, yesterday or '2026-11-24 08:10' (UTC unless it has a zone), or at an offset of the log.
     #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse)]
@@ -44,9 +44,8 @@ pub(super) struct TailArgs {
     /// Print JSON as /v1/audit returns it, one object per line.
     #[arg(long)]
     json: bool,
-    /// Client properties file with security settings, as for Kafka's tools.
-    #[arg(long, value_name = "FILE")]
-    command_config: Option<PathBuf>,
+    #[command(flatten)]
+    connection: ConnectionArgs,
     #[command(flatten)]
     filter: FilterArgs,
 }
@@ -139,8 +138,9 @@ pub(super) fn run_tail(args: &TailArgs) -> anyhow::Result<()> {
     let args = &args;
     args.since.iter().chain(&args.until).for_each(TimeOption::warn_about_default_zone);
     let mut printer = Printer { stdout_lines: Lines::new(), is_json: args.json };
-    let location = args.at.as_deref().or(args.config.as_deref());
-    match block_on_multi_thread(HistorySource::open(location, args.command_config.as_deref()))?? {
+    let addresses = args.connection.bootstrap_controller.as_deref();
+    let location = args.at.as_deref().or(args.config.as_deref()).or(addresses);
+    match block_on_multi_thread(HistorySource::open(location, args.connection.command_config()))?? {
         HistorySource::Http(client) => tail_node(args, &client, &mut printer),
         HistorySource::Apache(controllers) => tail_apache(args, &controllers, &mut printer),
         HistorySource::Log(source) => {
@@ -319,6 +319,10 @@ fn format_author(entry: &Value) -> String {
     let client: Vec<&str> = ["client_id", "host"].into_iter().filter_map(field).collect();
     match (field("principal"), client.is_empty()) {
         (None, _) => String::new(),
+        // YAKt's controllers register over their own connections, without a user.
+        (Some("User:ANONYMOUS"), _) if field("api") == Some("ControllerRegistration") => {
+            "controller: ".to_owned()
+        }
         (Some(principal), true) => format!("{principal}: "),
         (Some(principal), false) => format!("{principal} ({}): ", client.join(", ")),
     }
@@ -337,6 +341,11 @@ mod tests {
             (entry("User:a", "kafka-topics", "::1"), "User:a (kafka-topics, ::1): "),
             (entry("User:a", "", ""), "User:a: "),
             (json!({"principal": null}), ""),
+            (
+                json!({"principal": "User:ANONYMOUS", "api": "ControllerRegistration"}),
+                "controller: ",
+            ),
+            (json!({"principal": "User:ANONYMOUS", "api": "CreateTopics"}), "User:ANONYMOUS: "),
             (json!({"because": "leaders are balanced"}), "(leaders are balanced) "),
         ] {
             assert_eq!(format_author(&entry), expected);

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
-use futures::FutureExt;
 use futures::future::select_ok;
+use futures::{FutureExt, TryFutureExt};
 use hyper::Method;
 use kafka_protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
 use serde_json::Value;
@@ -41,14 +41,17 @@ impl ClusterAddress {
     /// Connects to find out which protocol these addresses speak. If none responds, their form decides, and the command
     /// reports the error. `command_config`: the file of `--command-config`.
     pub async fn detect_protocol(text: &str, command_config: Option<&Path>) -> Result<Self> {
-        let addresses = parse_addresses(text).map_err(anyhow::Error::msg)?;
-        let probes =
-            addresses.iter().map(|address| probe_address(address, command_config).boxed_local());
-        let probe_result =
-            timeout(PROBE_TIMEOUT, select_ok(probes)).await.ok().and_then(Result::ok);
+        let mut addresses = parse_addresses(text).map_err(anyhow::Error::msg)?;
+        let probes = addresses.iter().enumerate().map(|(index, address)| {
+            probe_address(address, command_config).map_ok(move |it| (index, it)).boxed_local()
+        });
+        let probe_result = timeout(PROBE_TIMEOUT, select_ok(probes)).await;
+        let probe_result = probe_result.ok().and_then(Result::ok).map(|(first, _)| first);
+        // A node that hangs would delay every request.
+        addresses.rotate_left(probe_result.as_ref().map_or(0, |(index, _)| *index));
         let listener_by_scheme =
             || addresses.iter().find_map(|address| http_listener(address, address.scheme));
-        Ok(match probe_result.map_or_else(listener_by_scheme, |(listener, _)| listener) {
+        Ok(match probe_result.map_or_else(listener_by_scheme, |(_, listener)| listener) {
             Some(listener) => Self::Http(http_client(&listener, command_config)?),
             None => Self::Controllers(bootstrap_controllers(&addresses, command_config)?),
         })

@@ -20,6 +20,8 @@ use kafka_protocol::protocol::{
 use tokio::time::Instant;
 
 use super::log_fetcher::{CONTROLLERS, check_error_code};
+use super::pending_requests::PendingRequest;
+use super::quorum_description::describe_quorum_request;
 use super::read_kubernetes_secrets;
 use crate::files::read_small_file;
 use crate::ids::{ApiKey, COMMAND_CLIENT_ID, Endpoint};
@@ -154,6 +156,7 @@ impl KafkaClient {
         let (host, port) = server.clone();
         let address = join(&host, port);
         let endpoint = Endpoint { name: String::new(), host, port };
+        let _pending = PendingRequest::begin_at(&address);
         let stream = security.connect(&[endpoint], CONNECT_TIMEOUT).await?;
         Ok(Self { stream, address })
     }
@@ -175,6 +178,7 @@ impl KafkaClient {
         version: i16,
         request: &R,
     ) -> Result<Bytes> {
+        let _pending = PendingRequest::begin_at(&self.address);
         let result = self.send_and_receive(version, request).await;
         result.with_context(|| format!("{} does not answer", self.address))
     }
@@ -225,7 +229,7 @@ impl KafkaClient {
     }
 
     /// Whether this is one of Apache's controllers. They do not offer Metadata, and log an error for each request that they
-    /// do not offer. It fails for those before Kafka 3.9.
+    /// do not offer. It fails for those before Kafka 3.9, and for those that require a login that this connection lacks.
     pub(crate) async fn is_apache_controller(&mut self) -> Result<bool> {
         let apis = self.send(0, &ApiVersionsRequest::default()).await?.api_keys;
         let find = |key: ApiKey| apis.iter().find(|api| api.api_key == key as i16);
@@ -236,6 +240,10 @@ impl KafkaClient {
             "the controller at {} is older than Kafka 3.9: upgrade the controllers and brokers first",
             self.address
         );
+        if is_apache {
+            // ApiVersions is answered before a login. Any other request shows whether one is missing.
+            self.send_without_decoding(DESCRIBE_QUORUM_OF_3_9, &describe_quorum_request()).await?;
+        }
         Ok(is_apache)
     }
 

@@ -35,13 +35,21 @@ pub(crate) async fn fetch_quorum_description(
     security: &ConnectionSecurity,
     servers: &[HostAndPort],
 ) -> Result<QuorumDescription> {
+    Ok(find_leader(security, servers).await?.1)
+}
+
+/// The same, with the address at which the leader has answered.
+pub(crate) async fn find_leader(
+    security: &ConnectionSecurity,
+    servers: &[HostAndPort],
+) -> Result<(HostAndPort, QuorumDescription)> {
     let mut errors = Vec::new();
     for server in servers {
         let attempt = async {
             describe_quorum(&mut ControllerConnection::open(security, server).await?).await
         };
         match attempt.await {
-            Ok(quorum) => return Ok(quorum),
+            Ok(quorum) => return Ok((server.clone(), quorum)),
             Err(error) => errors.push(format!("{}:{}: {error:#}", server.0, server.1)),
         }
     }
@@ -59,11 +67,14 @@ pub(crate) fn voter_address(voter: &Voter) -> Result<HostAndPort> {
 pub(crate) async fn describe_quorum(
     controller: &mut ControllerConnection,
 ) -> Result<QuorumDescription> {
+    parse_quorum(&controller.send(&describe_quorum_request(), 2).await?)
+}
+
+pub(super) fn describe_quorum_request() -> DescribeQuorumRequest {
     let topic = TopicData::default()
         .with_topic_name(TopicName(METADATA_TOPIC.into()))
         .with_partitions(vec![PartitionData::default()]);
-    let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
-    parse_quorum(&controller.send(&request, 2).await?)
+    DescribeQuorumRequest::default().with_topics(vec![topic])
 }
 
 fn parse_quorum(response: &DescribeQuorumResponse) -> Result<QuorumDescription> {

@@ -1,5 +1,6 @@
 //! A connection to one of Apache's controllers, for one request at a time.
 
+use std::io;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -7,8 +8,10 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 
+use super::pending_requests::PendingRequest;
 use crate::ids::Endpoint;
 use crate::security::ConnectionSecurity;
+use crate::settings::listeners::join;
 use crate::sockets::{ConnectionStream, transfer};
 
 /// Timeout of a connection attempt. The kernel repeats a lost packet after a second.
@@ -21,6 +24,7 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub(crate) struct ControllerConnection {
     stream: ConnectionStream,
     correlation_id: i32,
+    address: String,
 }
 
 impl ControllerConnection {
@@ -30,8 +34,10 @@ impl ControllerConnection {
         (host, port): &(String, u16),
     ) -> Result<Self> {
         let endpoint = Endpoint { name: String::new(), host: host.clone(), port: *port };
+        let address = join(host, *port);
+        let _pending = PendingRequest::begin_at(&address);
         let stream = security.connect(&[endpoint], CONNECT_TIMEOUT).await?;
-        Ok(Self { stream, correlation_id: 0 })
+        Ok(Self { stream, correlation_id: 0, address })
     }
 
     /// Sends a request in this version, and waits for the response.
@@ -63,8 +69,14 @@ impl ControllerConnection {
     }
 
     async fn send_and_receive(&mut self, frame: &[u8]) -> Result<Bytes> {
+        let _pending = PendingRequest::begin_at(&self.address);
         transfer::write_bytes(&mut self.stream, frame, RESPONSE_TIMEOUT).await?;
         let length = transfer::read_length(&mut self.stream, RESPONSE_TIMEOUT).await;
+        let is_closed = matches!(&length, Err(error) if error.kind() != io::ErrorKind::TimedOut);
+        ensure!(
+            !is_closed || self.correlation_id != 1,
+            "it closed the connection at the first request; it may require TLS or authentication"
+        );
         let length = length.context("it does not answer")? as usize;
         ensure!(length <= RESPONSE_BYTES_MAX, "an answer of {length} bytes");
         Ok(transfer::read_bytes(&mut self.stream, length, RESPONSE_TIMEOUT).await?.into())

@@ -301,6 +301,8 @@ fn running_cluster_is_backed_up_and_restored() {
         id(&topic_before).is_string() && id(&topic_before) == id(&topic_after),
         "{topic_before} {topic_after}"
     );
+    let plan = successful_stdout(restore(&["--users"]));
+    assert!(plan.contains("\n  alice gets its old SCRAM-SHA-256 password back\n"), "{plan}");
     let kind_flags = ["--topics", "--configs", "--users", "--acls"];
     assert!(
         successful_stdout(restore(&[&kind_flags[..], &["--yes"]].concat())).ends_with("Done.\n")

@@ -10,7 +10,7 @@ use yakt::controller::forwarded_request_codec::{
 };
 use yakt::rules::Caller;
 
-use crate::binary::{YAKT, start_standalone};
+use crate::binary::{YAKT, start_standalone, yakt_command};
 use crate::requests;
 
 const CLUSTER: (i8, &str) = (4, "kafka-cluster");
@@ -111,6 +111,28 @@ fn commands_need_the_permissions_of_kafkas_requests() {
             USERS.map(|(user, _)| missing_operation(directory.path(), &address, user, command));
         assert_eq!(missing_operations.each_ref().map(Option::as_deref), expected, "{command}");
     }
+}
+
+#[test]
+fn variable_names_the_login_unless_the_option_does() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, address) = start_controller(directory.path());
+    node.http_request(
+        "POST",
+        "/create_topic",
+        r#"{"name": "TopicRecord", "fields": {"name": "a"}}"#,
+    );
+    let status = |variable: &str, options: &[&str]| {
+        let mut command = yakt_command(directory.path(), &["status", &address]);
+        let output = command.args(options).env("YAKT_COMMAND_CONFIG", variable).output().unwrap();
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    // The numbers include the topics that the user may not describe.
+    for text in [status("viewer", &[]), status("guest", &["--command-config", "viewer"])] {
+        assert!(text.contains(" in 1 topic; "), "{text}");
+    }
+    assert!(status("guest", &[]).contains("this user is not authorized"));
+    assert!(status("", &[]).contains("authentication (--command-config)"));
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod backup;
 mod bad_brokers;
 mod binary;
 mod cli;
+mod command_habits;
 mod command_permissions;
 mod controller_listeners;
 mod damaged_storage;

@@ -636,3 +636,17 @@ async fn plan_of_elect_says_that_the_logs_are_unknown() {
     let status = setup.expect(&["status"], 2, "1 partition waits for broker 1").await;
     assert!(!status.contains("`yakt "), "{status}");
 }
+
+#[test]
+fn commands_name_a_missing_login() {
+    let (quorum, root) = (MockQuorum::start(), temp_directory());
+    quorum.state().requires_login = true;
+    for command in ["status", "can-stop 1", "tail", "dump", "policy", "backup -o backups"] {
+        let args: Vec<_> = command.split(' ').chain([&*quorum.addresses[0]]).collect();
+        let output = yakt_command(root.path(), &args).output().unwrap();
+        let error = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(1), "{command}: {error}");
+        assert!(error.contains("it may require TLS or authentication"), "{command}: {error}");
+        assert!(!error.contains("Waiting for an active controller"), "{command}: {error}");
+    }
+}

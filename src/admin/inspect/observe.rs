@@ -90,10 +90,7 @@ pub(crate) async fn ask_read_only_controller<T>(
     controllers: &BootstrapControllers,
     ask: impl AsyncFnOnce(LeaderRouter) -> Result<T>,
 ) -> Result<T> {
-    let last_state =
-        lock(&LAST_STATE).take().filter(|(servers, _)| *servers == controllers.servers);
-    let image = last_state.map(|(_, image)| image).unwrap_or_default();
-    let mut follower = Box::new(QuorumFollower::in_memory(controllers, image));
+    let mut follower = follower_after_last_state(controllers);
     follower.catch_up().await?;
     let publisher = follower.publisher().clone();
     let settings = Arc::new(command_settings()?);
@@ -107,12 +104,22 @@ pub(crate) async fn ask_read_only_controller<T>(
     result
 }
 
+fn follower_after_last_state(controllers: &BootstrapControllers) -> Box<QuorumFollower> {
+    let last_state =
+        lock(&LAST_STATE).take().filter(|(servers, _)| *servers == controllers.servers);
+    let image = last_state.map(|(_, image)| image).unwrap_or_default();
+    Box::new(QuorumFollower::in_memory(controllers, image))
+}
+
 /// The status of a cluster from its log. Without a leader, only that is known.
 pub(super) async fn status_from_log(
     controllers: &BootstrapControllers,
 ) -> Result<(ClusterStatus, ObserverReport)> {
-    let mut follower = Box::new(QuorumFollower::in_memory(controllers, Image::default()));
+    let mut follower = follower_after_last_state(controllers);
     let result = follower.catch_up().await;
+    if result.is_ok() {
+        *lock(&LAST_STATE) = Some((controllers.servers.clone(), follower.image().clone()));
+    }
     let (state, report) = (follower.publisher().current_state(), follower.publisher().report());
     let cluster_id = controllers.cluster_id_if_allowed().await.ok().flatten();
     let cluster_id = cluster_id.unwrap_or_else(|| UNKNOWN_CLUSTER_ID.to_owned());

@@ -10,6 +10,7 @@ use super::report_text::format_totals;
 use crate::admin::maintenance;
 use crate::api::yakt_only::{MovesAction, MovesRequest};
 use crate::cli::print_to_stderr;
+use crate::cli::waiting::{TimeLimit, print_waiting};
 use crate::client::kafka_client::BootstrapControllers;
 use crate::rules::moves::report::{MoveState, MovesReport};
 
@@ -28,14 +29,20 @@ const BAR_WIDTH: usize = 20;
 pub(super) async fn wait_for_completion(
     controllers: &BootstrapControllers,
     mut report: MovesReport,
+    limit: &TimeLimit,
 ) -> anyhow::Result<(MovesReport, ExitCode)> {
     let is_terminal = io::stderr().is_terminal();
     let mut outcome = WaitOutcome::default();
     let mut printed_state = None;
     let mut reports = 0;
+    let mut is_late = false;
     let is_complete = loop {
         if let Some(is_complete) = outcome.check_completion(&report) {
             break is_complete;
+        }
+        if limit.is_over() {
+            is_late = true;
+            break false;
         }
         if is_terminal {
             // Line wrapping is off meanwhile, so that the next bar replaces all of this one.
@@ -45,10 +52,13 @@ pub(super) async fn wait_for_completion(
         {
             print_to_stderr(&format_progress_bar(&report));
         }
-        (report, reports) = (next_report(controllers).await?, reports + 1);
+        (report, reports) = (next_report(controllers, limit).await?, reports + 1);
     };
     if is_terminal {
         write!(io::stderr(), "\r\x1b[K").ok();
+    }
+    if is_late {
+        print_to_stderr("The time of --wait is over. The moves are not cancelled.");
     }
     if outcome.is_outcome_unknown {
         print_to_stderr(
@@ -58,7 +68,10 @@ pub(super) async fn wait_for_completion(
     Ok((report, if is_complete { ExitCode::SUCCESS } else { ExitCode::from(EXIT_INCOMPLETE) }))
 }
 
-async fn next_report(controllers: &BootstrapControllers) -> anyhow::Result<MovesReport> {
+async fn next_report(
+    controllers: &BootstrapControllers,
+    limit: &TimeLimit,
+) -> anyhow::Result<MovesReport> {
     let request = MovesRequest {
         action: MovesAction::Show,
         throttle: None,
@@ -70,7 +83,16 @@ async fn next_report(controllers: &BootstrapControllers) -> anyhow::Result<Moves
         tokio::time::sleep(POLL_INTERVAL).await;
         match maintenance::change_moves(controllers, request.clone()).await {
             Ok((report, _)) => return Ok(report),
-            Err(_) if failures < FAILURES_MAX => failures += 1,
+            Err(error) if failures < FAILURES_MAX && !limit.is_over() => {
+                if failures == 0 {
+                    // The line may have a progress bar.
+                    if io::stderr().is_terminal() {
+                        print_to_stderr("");
+                    }
+                    print_waiting(&format!("{error:#}"));
+                }
+                failures += 1;
+            }
             Err(error) => {
                 return Err(error).context("the progress is unknown; the moves are not cancelled");
             }

@@ -109,13 +109,18 @@ pub(super) fn format_plan(
             "quota.set" if selection.users => {
                 restored_lines.push(format_value_changes(change, "becomes"))
             }
-            "credential.set" if selection.users => restored_lines.push(text.clone()),
+            "credential.set" => {
+                let (mechanism, user) = key.split_once(':').unwrap_or_default();
+                if selection.users {
+                    restored_lines.push(format!("{user} gets its old {mechanism} password back"));
+                } else {
+                    other_lines.push(format!("the {mechanism} password of {user}"));
+                }
+            }
             "config.set" | "quota.set" => {
                 other_lines.push(format_value_changes(change, "in the backup"))
             }
-            "acl.add" | "credential.set" | "topic.protect" | "broker.demote" => {
-                other_lines.push(text.clone())
-            }
+            "acl.add" | "topic.protect" | "broker.demote" => other_lines.push(text.clone()),
             "topic.delete" => new_object_lines.push(strip_prefix("deleted ")),
             "acl.remove" => new_object_lines.push(strip_prefix("deleted ACL: ")),
             _ => {}

@@ -158,9 +158,8 @@ async fn send_add_voter(
     if peer_reply.identity == identities.local_key() {
         return Ok(false);
     }
-    let own_member = local_member(settings, None).context("this node has no advertised address")?;
     let mut body = BytesMut::new();
-    add_voter_request(settings, &own_member).encode(&mut body, VERSION)?;
+    request_to_add_node(settings)?.encode(&mut body, VERSION)?;
     let response = connection.exchange_request(ApiKey::AddRaftVoter as i16, |out| {
         out.push(0); // no tagged fields in the header
         out.extend_from_slice(&body);
@@ -175,19 +174,21 @@ async fn send_add_voter(
     Ok(true)
 }
 
-fn add_voter_request(settings: &Settings, own_member: &Member) -> AddRaftVoterRequest {
+/// The request that makes the node of these settings a voter.
+pub(crate) fn request_to_add_node(settings: &Settings) -> Result<AddRaftVoterRequest> {
+    let own_member = local_member(settings, None).context("this node has no advertised address")?;
     let listeners = own_member.endpoints.iter().map(|endpoint| {
         Listener::default()
             .with_name(endpoint.name.clone().into())
             .with_host(endpoint.host.clone().into())
             .with_port(endpoint.port)
     });
-    AddRaftVoterRequest::default()
+    Ok(AddRaftVoterRequest::default()
         .with_cluster_id(Some(settings.cluster_id.clone().into()))
         .with_timeout_ms(RESPONSE_TIMEOUT.as_millis() as i32)
         .with_voter_id(settings.node_id.0)
         .with_voter_directory_id(own_member.directory_id)
-        .with_listeners(listeners.collect())
+        .with_listeners(listeners.collect()))
 }
 
 /// What a node waits for that is no voter and does not join automatically.
@@ -203,8 +204,7 @@ async fn describe_wait(identities: &PeerIdentities, settings: &Settings) -> Wait
         }
     };
     let text = format!(
-        "this node is not a member of a quorum yet. Add it with kafka-metadata-quorum.sh \
-         add-controller{failure_text}"
+        "this node is not a member of a quorum yet. Add it with yakt add-controller{failure_text}"
     );
     let outcomes = probes.iter().map(|probe| if probe.is_ok() { 'y' } else { 'n' });
     WaitMessage {

@@ -54,6 +54,8 @@ pub(super) struct MockState {
     ports: Vec<u16>,
     /// The controllers, by index, that close each connection.
     pub(super) stopped: BTreeSet<usize>,
+    /// They answer only ApiVersions, as before a login.
+    pub(super) requires_login: bool,
     /// The error code of each Fetch.
     pub(super) fetch_error: i16,
     /// The brokers that fetch.
@@ -240,6 +242,7 @@ fn serve(index: usize, mut stream: TcpStream, state: &Mutex<MockState>) -> io::R
         let mut state = state.lock().unwrap();
         state.requests.insert((key, version));
         let api = READS.iter().find(|(api, _)| *api as i16 == key);
+        let api = api.filter(|(api, _)| !state.requires_login || *api == ApiKey::ApiVersions);
         let Some((api, _)) = api.filter(|_| !state.stopped.contains(&index)) else { return Ok(()) };
         let (mut body, mut response) = (Bytes::from(frame), BytesMut::new());
         let header = decode_request_header_from_buffer(&mut body).unwrap();

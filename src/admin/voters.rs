@@ -1,0 +1,130 @@
+//! Adds and removes voters, and unregisters controllers, with the requests of `kafka-metadata-quorum`.
+
+use anyhow::{Context, Result};
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
+use kafka_protocol::protocol::StrBytes;
+
+use super::send_to_leader::with_leader_first;
+use crate::api::UnregisterControllerRequest;
+use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
+use crate::client::quorum_description::{HostAndPort, QuorumDescription, find_leader};
+use crate::controller::mailbox::read_only_controller::write_refusal;
+use crate::format::meta_properties::MetaProperties;
+use crate::ids::{BrokerId, Uuid, Voter};
+use crate::quorum;
+use crate::refusal::{CONTROLLER_ID_NOT_REGISTERED, Refusal};
+use crate::settings::Settings;
+
+/// A change of the controllers of a quorum.
+pub(crate) enum ControllerChange {
+    AddVoter(Box<AddRaftVoterRequest>),
+    RemoveVoter(BrokerId),
+    Unregister(BrokerId),
+}
+
+/// The result of one attempt at a change.
+pub(crate) enum ChangeOutcome {
+    Done,
+    /// A later attempt can succeed. This is the reason why this one did not.
+    Pending(String),
+    Refused(Refusal),
+}
+
+/// The active controller, and its description of the quorum.
+pub(crate) struct ActiveQuorum {
+    pub(crate) cluster_id: String,
+    pub(crate) description: QuorumDescription,
+    leader_address: HostAndPort,
+}
+
+impl ActiveQuorum {
+    pub(crate) async fn find(controllers: &BootstrapControllers) -> Result<Self> {
+        let (controllers, cluster_id) =
+            with_leader_first(controllers).await?.ok_or_else(write_refusal)?;
+        let (leader_address, description) =
+            find_leader(&controllers.security, &controllers.servers)
+                .await
+                .context("no active controller has described the quorum")?;
+        Ok(Self { cluster_id, description, leader_address })
+    }
+
+    pub(crate) fn voter(&self, id: BrokerId) -> Option<&Voter> {
+        self.description.voters.iter().find(|voter| voter.id == id)
+    }
+
+    /// Whether the node of this request is a voter, with its present directory.
+    pub(crate) fn has_added(&self, request: &AddRaftVoterRequest) -> bool {
+        let voter = self.voter(BrokerId(request.voter_id));
+        voter.is_some_and(|voter| voter.directory_id == request.voter_directory_id)
+    }
+}
+
+/// The request that adds the node of these settings, from its formatted directory.
+pub(crate) fn request_to_add(settings: Settings) -> Result<AddRaftVoterRequest> {
+    let directory = &settings.metadata_log_dir;
+    let owner = MetaProperties::read(directory)?.with_context(|| {
+        format!(
+            "{} is not formatted: run this command on the host of the new controller, after it has started",
+            directory.display()
+        )
+    })?;
+    let MetaProperties { cluster_id, directory_id, .. } = owner;
+    quorum::request_to_add_node(&Settings { cluster_id, directory_id, ..settings })
+}
+
+/// Sends the change to the leader, unless it has been made. So it can be repeated after any failure.
+pub(crate) async fn attempt_change(
+    controllers: &BootstrapControllers,
+    change: &ControllerChange,
+) -> Result<ChangeOutcome> {
+    let quorum = ActiveQuorum::find(controllers).await?;
+    let mut leader = KafkaClient::connect(&controllers.security, &quorum.leader_address).await?;
+    let (code, message) = match change {
+        ControllerChange::AddVoter(request) if quorum.has_added(request) => (0, None),
+        ControllerChange::AddVoter(request) => {
+            let response = leader.send(0, &**request).await?;
+            (response.error_code, response.error_message)
+        }
+        ControllerChange::RemoveVoter(id) => {
+            // The next command needs a leader.
+            let when_removed = if *id == quorum.description.leader {
+                ChangeOutcome::Pending(format!("Controller {} hands over its leadership", id.0))
+            } else {
+                ChangeOutcome::Done
+            };
+            let Some(voter) = quorum.voter(*id) else { return Ok(when_removed) };
+            // A configured voter that has never answered has no directory id. The request needs one, and any matches.
+            let directory_id = Some(voter.directory_id).filter(|id| !id.is_nil());
+            let request = RemoveRaftVoterRequest::default()
+                .with_cluster_id(Some(quorum.cluster_id.clone().into()))
+                .with_voter_id(id.0)
+                .with_voter_directory_id(directory_id.unwrap_or(Uuid::max()));
+            let response = leader.send(0, &request).await?;
+            if response.error_code == 0 {
+                return Ok(when_removed);
+            }
+            (response.error_code, response.error_message)
+        }
+        ControllerChange::Unregister(id) => {
+            let request = UnregisterControllerRequest { controller_id: *id };
+            let response = leader.send(0, &request).await?;
+            (response.error_code, response.error_message)
+        }
+    };
+    Ok(outcome_of_response(code, message))
+}
+
+fn outcome_of_response(code: i16, message: Option<StrBytes>) -> ChangeOutcome {
+    use ResponseError::{NotController, NotLeaderOrFollower, RequestTimedOut};
+    let error = ResponseError::try_from_code(code);
+    let Some(error) = error.filter(|error| *error != CONTROLLER_ID_NOT_REGISTERED) else {
+        return ChangeOutcome::Done;
+    };
+    let message = message.filter(|text| !text.is_empty());
+    let text = message.map_or_else(|| format!("{error:?}"), |text| text.to_string());
+    match error {
+        RequestTimedOut | NotLeaderOrFollower | NotController => ChangeOutcome::Pending(text),
+        _ => ChangeOutcome::Refused(Refusal::new(error, text)),
+    }
+}
