@@ -3,7 +3,7 @@
 pub(crate) mod broker_client;
 pub(crate) mod broker_requests;
 pub(crate) mod log_dirs;
-pub(crate) mod pending_requests;
+pub(crate) mod awaited_responses;
 pub mod single_controller_connection;
 pub mod cluster_address;
 pub mod http_client;

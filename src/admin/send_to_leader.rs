@@ -12,8 +12,8 @@ use serde::Serialize;
 
 use super::inspect::observe::ask_read_only_controller;
 use crate::api::yakt_only::{YaktRequest, YaktResponse};
+use crate::client::awaited_responses::AwaitedResponse;
 use crate::client::kafka_client::BootstrapControllers;
-use crate::client::pending_requests::PendingRequest;
 use crate::controller::forwarded_request_codec::{
     CHANGE_KEY, COMMAND_VERSION, UNKNOWN_REQUEST, decode_report, encode_change, named_operation,
     take_done,
@@ -143,7 +143,7 @@ async fn send_change<T>(
         if !has_follower {
             break;
         }
-        pending.get_or_insert_with(PendingRequest::begin_for_leader);
+        pending.get_or_insert_with(AwaitedResponse::begin_for_leader);
         tokio::time::sleep(RETRY_BACKOFF).await;
     }
     Err(last_error).context("no leader found among the given controllers")

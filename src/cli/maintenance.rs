@@ -150,7 +150,7 @@ pub(super) fn run_demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
     print_outcome(&text, report.refusal().is_none() && is_as_requested && !is_late)
 }
 
-fn refusal_reasons(report: &StopReport) -> Option<String> {
+pub(super) fn refusal_reasons(report: &StopReport) -> Option<String> {
     (!report.can_stop).then(|| report.reasons.join(". "))
 }
 

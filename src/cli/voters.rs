@@ -8,7 +8,7 @@ use anyhow::{Result, bail, ensure};
 use clap::Args;
 
 use super::cluster_args::{ClusterArgs, ConnectionArgs};
-use super::maintenance::print_outcome;
+use super::maintenance::{print_outcome, refusal_reasons};
 use super::waiting::TimeLimit;
 use super::{block_on, load_settings, print_line};
 use crate::admin::maintenance::fetch_stop_report;
@@ -23,6 +23,8 @@ use crate::text_escaping::escape_line;
 
 /// How long a change is repeated while a new voter starts or catches up, or a leader is elected.
 const CHANGE_TIME_MAX: Duration = Duration::from_secs(60);
+/// How long a removal waits for other voters that are behind.
+const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub(super) struct AddControllerArgs {
@@ -107,7 +109,10 @@ pub(super) fn run_remove_controller(args: &RemoveControllerArgs) -> Result<ExitC
         );
         if is_voter {
             // Without a running majority of the others, the change could not be committed, and would stop all writes.
-            let report = fetch_stop_report(&controllers, &[number]).await?;
+            let nodes = [number];
+            let check = async || fetch_stop_report(&controllers, &nodes).await;
+            let limit = TimeLimit::new(CATCH_UP_TIME_MAX);
+            let report = limit.repeat_request(Ok(check().await?), check, refusal_reasons).await?;
             if !report.can_stop {
                 let reasons = report.reasons.iter().map(|it| format!("\n  {}.", escape_line(it)));
                 let reasons: String = reasons.collect();

@@ -9,7 +9,7 @@ use tokio::runtime::Runtime;
 use tokio::time::{Instant, timeout};
 
 use super::print_to_stderr;
-use crate::client::pending_requests::PendingRequests;
+use crate::client::awaited_responses::AwaitedResponses;
 use crate::locks::lock;
 use crate::text_escaping::escape_line;
 
@@ -82,7 +82,7 @@ pub(super) fn limit_command(length: Duration) {
 
 /// Runs the requests of a command. It reports the slow ones, and fails when the time of `--timeout` is over.
 pub(super) fn run_requests<T>(runtime: Runtime, future: impl Future<Output = T>) -> Result<T> {
-    let requests = PendingRequests::default();
+    let requests = AwaitedResponses::default();
     let mut future = Box::pin(requests.track(future));
     let result = runtime.block_on(async {
         loop {

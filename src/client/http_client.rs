@@ -13,7 +13,7 @@ use hyper::{Method, Request, Response, StatusCode, header};
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::pending_requests::PendingRequest;
+use super::awaited_responses::AwaitedResponse;
 use crate::ids::Endpoint;
 pub(crate) use crate::security::http_exchange::next_chunk;
 use crate::security::http_exchange::send_request;
@@ -105,7 +105,7 @@ impl HttpClient {
     async fn send(&self, method: Method, path: &str) -> Result<Response<Incoming>> {
         let HttpListener { host, port, .. } = &self.listener;
         let endpoint = Endpoint { name: String::new(), host: host.clone(), port: *port };
-        let _pending = PendingRequest::begin_at(self);
+        let _pending = AwaitedResponse::begin_at(self);
         let stream = self.security.connect(&[endpoint], CONNECT_TIMEOUT).await?;
         let authority = self.listener.to_string();
         let authority = authority.split_once("://").map_or("", |(_, authority)| authority);

@@ -19,8 +19,8 @@ use kafka_protocol::protocol::{
 };
 use tokio::time::Instant;
 
+use super::awaited_responses::AwaitedResponse;
 use super::log_fetcher::{CONTROLLERS, check_error_code};
-use super::pending_requests::PendingRequest;
 use super::quorum_description::describe_quorum_request;
 use super::read_kubernetes_secrets;
 use crate::files::read_small_file;
@@ -156,7 +156,7 @@ impl KafkaClient {
         let (host, port) = server.clone();
         let address = join(&host, port);
         let endpoint = Endpoint { name: String::new(), host, port };
-        let _pending = PendingRequest::begin_at(&address);
+        let _pending = AwaitedResponse::begin_at(&address);
         let stream = security.connect(&[endpoint], CONNECT_TIMEOUT).await?;
         Ok(Self { stream, address })
     }
@@ -178,7 +178,7 @@ impl KafkaClient {
         version: i16,
         request: &R,
     ) -> Result<Bytes> {
-        let _pending = PendingRequest::begin_at(&self.address);
+        let _pending = AwaitedResponse::begin_at(&self.address);
         let result = self.send_and_receive(version, request).await;
         result.with_context(|| format!("{} does not answer", self.address))
     }

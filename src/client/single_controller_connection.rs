@@ -8,7 +8,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{RequestHeader, ResponseHeader};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 
-use super::pending_requests::PendingRequest;
+use super::awaited_responses::AwaitedResponse;
 use crate::ids::Endpoint;
 use crate::security::ConnectionSecurity;
 use crate::settings::listeners::join;
@@ -35,7 +35,7 @@ impl ControllerConnection {
     ) -> Result<Self> {
         let endpoint = Endpoint { name: String::new(), host: host.clone(), port: *port };
         let address = join(host, *port);
-        let _pending = PendingRequest::begin_at(&address);
+        let _pending = AwaitedResponse::begin_at(&address);
         let stream = security.connect(&[endpoint], CONNECT_TIMEOUT).await?;
         Ok(Self { stream, correlation_id: 0, address })
     }
@@ -69,7 +69,7 @@ impl ControllerConnection {
     }
 
     async fn send_and_receive(&mut self, frame: &[u8]) -> Result<Bytes> {
-        let _pending = PendingRequest::begin_at(&self.address);
+        let _pending = AwaitedResponse::begin_at(&self.address);
         transfer::write_bytes(&mut self.stream, frame, RESPONSE_TIMEOUT).await?;
         let length = transfer::read_length(&mut self.stream, RESPONSE_TIMEOUT).await;
         let is_closed = matches!(&length, Err(error) if error.kind() != io::ErrorKind::TimedOut);

@@ -61,7 +61,7 @@ impl LogDirJson {
 
 /// The size of a topic or a partition. A sum that lacks a part is unknown, because it would look like a smaller topic.
 #[derive(Clone, Copy, Default)]
-pub(super) struct ReplicaSizes {
+pub(super) struct MeasuredSize {
     /// The largest in-sync replica of each partition.
     pub(super) bytes: Option<u64>,
     /// All replicas.
@@ -75,12 +75,12 @@ pub(super) struct SizeMeasurement {
     pub(super) measured_at: Option<Millis>,
     brokers: BTreeMap<BrokerId, Result<Vec<LogDirJson>, String>>,
     /// The size of each topic, and of each partition that it had at that time.
-    topics: BTreeMap<TopicId, (ReplicaSizes, Vec<(PartitionIndex, ReplicaSizes)>)>,
+    topics: BTreeMap<TopicId, (MeasuredSize, Vec<(PartitionIndex, MeasuredSize)>)>,
 }
 
 impl SizeMeasurement {
     /// The size of a topic of a later image. It is unknown if the topic has new partitions.
-    pub(super) fn topic_size(&self, topic: TopicView<'_>) -> ReplicaSizes {
+    pub(super) fn topic_size(&self, topic: TopicView<'_>) -> MeasuredSize {
         let entry = self.topics.get(&topic.id());
         entry
             .filter(|(_, partitions)| partitions.len() == topic.partition_count())
@@ -89,7 +89,7 @@ impl SizeMeasurement {
     }
 
     /// The size of a partition of a later image.
-    pub(super) fn partition_size(&self, partition: PartitionView<'_>) -> ReplicaSizes {
+    pub(super) fn partition_size(&self, partition: PartitionView<'_>) -> MeasuredSize {
         let size = || {
             let (_, partitions) = self.topics.get(&partition.topic_id())?;
             let position = partitions.binary_search_by_key(&partition.index(), |it| it.0).ok()?;
@@ -172,14 +172,14 @@ impl SizeCollector {
             let partition_size = |partition: PartitionView<'_>| {
                 let replicas = partitions.and_then(|all| all.get(&partition.index()));
                 let all_replicas = replicas.filter(|it| it.count == partition.replica_count());
-                let size = ReplicaSizes {
+                let size = MeasuredSize {
                     bytes: replicas.and_then(|it| it.largest_in_sync),
                     disk_bytes: all_replicas.map(|it| it.bytes),
                 };
                 (partition.index(), size)
             };
             let sizes: Vec<_> = topic.partitions().map(partition_size).collect();
-            let total = ReplicaSizes {
+            let total = MeasuredSize {
                 bytes: sum_if_known(sizes.iter().map(|(_, size)| size.bytes)),
                 disk_bytes: sum_if_known(sizes.iter().map(|(_, size)| size.disk_bytes)),
             };

@@ -10,7 +10,7 @@ use serde_json::Value;
 use testkit::node::{CLUSTER, Node, three_voter_configs};
 use testkit::process::Process;
 
-use crate::binary::{YAKT, start_standalone, successful_stdout, temp_directory, yakt_command};
+use crate::binary::{YAKT, successful_stdout, temp_directory, yakt_command};
 use crate::ports::free_address;
 
 const POLLS_MAX: usize = 600;
@@ -25,9 +25,19 @@ fn run_for_text(directory: &Path, line: &str) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
-/// The ready voters 1 to 3.
+/// A quorum of one.
+fn start_voter(root: &Path, address: &str) -> Node {
+    let lines = format!(
+        "process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://{address}\n\
+         controller.listener.names=CONTROLLER\ncontroller.quorum.voters=1@{address}\n"
+    );
+    Node::spawn(Path::new(YAKT), root, "info", &lines)
+}
+
+/// The ready voters 1 to 3. Their files have the ports of their HTTP listeners.
 fn start_quorum(roots: &[tempfile::TempDir; 3]) -> Vec<Node> {
     let start = |(root, lines): (&tempfile::TempDir, String)| {
+        let lines = format!("{lines}yakt.http.listeners=http://{}\n", free_address());
         Node::spawn(Path::new(YAKT), root.path(), "info", &lines)
     };
     let nodes: Vec<_> = roots.iter().zip(three_voter_configs().0).map(start).collect();
@@ -62,8 +72,7 @@ fn status_waits_for_a_controller_that_starts_later() {
     let mut messages = BufReader::new(status.child.stderr.take().unwrap()).lines();
     let message = messages.next().unwrap().unwrap();
     assert!(message.starts_with(&format!("Waiting: {address} cannot be reached")), "{message}");
-    let lines = format!("process.roles=controller\nnode.id=1\nlisteners=CONTROLLER://{address}\n");
-    let _node = Node::spawn(Path::new(YAKT), root.path(), "info", &lines);
+    let _node = start_voter(root.path(), &address);
     let text = std::io::read_to_string(status.child.stdout.take().unwrap()).unwrap();
     assert!(text.ends_with("Cluster is healthy.\n"), "{text}");
     assert!(status.child.wait().unwrap().success());
@@ -104,7 +113,7 @@ fn commands_name_a_silent_controller_and_end_at_their_timeout() {
 #[test]
 fn commands_take_the_bootstrap_controller_option() {
     let root = temp_directory();
-    let node = start_standalone(root.path(), "info", "");
+    let node = start_voter(root.path(), &free_address());
     for command in ["status --wait 2m", "moves --wait 1m", "dump", "tail --until now", "elect -y"] {
         let line = format!("{command} --bootstrap-controller {}", node.kafka_address());
         successful_stdout(run(root.path(), &line));

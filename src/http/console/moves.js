@@ -5,10 +5,10 @@ import { many, number, roughly, when } from "./format.js";
 import { PartitionTable } from "./partitions.js";
 import { Answer, BrokerLink, Command, State, Table, TopicLink, unbroken } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
+import { size } from "./sizes.js";
 
 /** So many partitions are listed. */
 const LISTED_MAX = 200;
-const UNITS = ["B", "kB", "MB", "GB", "TB", "PB"];
 
 /** The level of each state. */
 const LEVELS = /** @type {Record<string, import("./parts.js").Level>} */ ({
@@ -19,16 +19,6 @@ const LEVELS = /** @type {Record<string, import("./parts.js").Level>} */ ({
   paused: "attention",
   blocked: "bad",
 });
-
-/**
- * `1.2 GB`, as `yakt moves` writes it.
- * @param {number | null} bytes
- */
-export function size(bytes) {
-  if (bytes === null) return "unknown";
-  const power = Math.min(Math.floor((String(bytes).length - 1) / 3), UNITS.length - 1);
-  return `${(bytes / 1000 ** power).toFixed(power > 0 ? 1 : 0)} ${UNITS[power]}`;
-}
 
 /**
  * @param {string} now

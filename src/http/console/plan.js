@@ -2,9 +2,10 @@
 
 import { filter } from "./address.js";
 import { many } from "./format.js";
-import { BROKERS, PARTITIONS, size } from "./moves.js";
+import { BROKERS, PARTITIONS } from "./moves.js";
 import { Answer, Heading, PagedTable, SECTION_ROWS, Table } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
+import { size } from "./sizes.js";
 
 export function Plan() {
   const { query, at } = useAddress();

@@ -1,12 +1,22 @@
 // The sizes of topics and disks. Brokers can take seconds to report them, so no screen waits for them.
 
 import { when } from "./format.js";
-import { size } from "./moves.js";
 import { State, Table, unbroken } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 
 /** A volume that is so full is marked. */
 const FULL_MARKED_PERCENT = 85;
+const UNITS = ["B", "kB", "MB", "GB", "TB", "PB"];
+
+/**
+ * `1.2 GB`, as `yakt moves` writes it.
+ * @param {number | null} bytes
+ */
+export function size(bytes) {
+  if (bytes === null) return "unknown";
+  const power = Math.min(Math.floor((String(bytes).length - 1) / 3), UNITS.length - 1);
+  return `${(bytes / 1000 ** power).toFixed(power > 0 ? 1 : 0)} ${UNITS[power]}`;
+}
 
 /** @typedef {import("./request.js").Read} Read */
 

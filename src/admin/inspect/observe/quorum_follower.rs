@@ -14,9 +14,9 @@ use super::observed_state::ObservedState;
 use super::observer_directory::ObserverDirectory;
 use super::observer_publisher::{LOADING, ObserverPublisher};
 use crate::admin::migration::checks::check_observed_cluster;
+use crate::client::awaited_responses::AwaitedResponse;
 use crate::client::kafka_client::BootstrapControllers;
 use crate::client::log_fetcher::{self, FetchedNext, LeaderConnection};
-use crate::client::pending_requests::PendingRequest;
 use crate::client::quorum_description::{HostAndPort, QuorumDescription, describe_quorum};
 use crate::feed::metadata_log::MetadataLog;
 use crate::feed::snapshot_file::SnapshotId;
@@ -164,7 +164,7 @@ impl QuorumFollower {
             if self.failure_count == 0 {
                 tracing::warn!("cannot follow the metadata log, and trying again: {reason}");
             }
-            pending.get_or_insert_with(PendingRequest::begin_for_leader);
+            pending.get_or_insert_with(AwaitedResponse::begin_for_leader);
             self.failure_count = self.failure_count.saturating_add(1);
             sleep(BACKOFF_STEP.saturating_mul(self.failure_count).min(BACKOFF_MAX)).await;
         }

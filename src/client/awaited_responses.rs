@@ -1,4 +1,4 @@
-//! What a command is waiting for, so that it can tell its user. Outside of [`PendingRequests::track`], as in a node, nothing
+//! What a command is waiting for, so that it can tell its user. Outside of [`AwaitedResponses::track`], as in a node, nothing
 //! is recorded.
 
 use std::sync::{Arc, Mutex, Weak};
@@ -9,23 +9,23 @@ use tokio::time::Instant;
 use crate::locks::lock;
 
 tokio::task_local! {
-    static CURRENT: PendingRequests;
+    static CURRENT: AwaitedResponses;
 }
 
 /// The waits of one task. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct PendingRequests(Arc<Mutex<Vec<Weak<PendingRequest>>>>);
+pub(crate) struct AwaitedResponses(Arc<Mutex<Vec<Weak<AwaitedResponse>>>>);
 
 /// One wait. It ends when this is dropped.
-pub(crate) struct PendingRequest {
+pub(crate) struct AwaitedResponse {
     subject: String,
     started_at: Instant,
 }
 
-impl PendingRequest {
+impl AwaitedResponse {
     /// Begins a wait. `subject` completes "waiting for".
     fn begin(subject: impl FnOnce() -> String) -> Option<Arc<Self>> {
-        let add = |requests: &PendingRequests| {
+        let add = |requests: &AwaitedResponses| {
             let request = Arc::new(Self { subject: subject(), started_at: Instant::now() });
             let mut requests = lock(&requests.0);
             requests.retain(|request| request.strong_count() > 0);
@@ -46,7 +46,7 @@ impl PendingRequest {
     }
 }
 
-impl PendingRequests {
+impl AwaitedResponses {
     /// Runs this future, and records its waits.
     pub(crate) fn track<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
         CURRENT.scope(self.clone(), future)
