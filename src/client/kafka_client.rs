@@ -14,9 +14,7 @@ use kafka_protocol::messages::{
     ApiVersionsRequest, DescribeClusterRequest, MetadataRequest, MetadataResponse, RequestHeader,
     ResponseHeader,
 };
-use kafka_protocol::protocol::{
-    Decodable, HeaderVersion, Request, encode_request_header_into_buffer,
-};
+use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 use tokio::time::Instant;
 
 use super::awaited_responses::AwaitedResponse;
@@ -190,7 +188,7 @@ impl KafkaClient {
             .with_client_id(Some(COMMAND_CLIENT_ID.into()));
         let mut frame = BytesMut::new();
         frame.put_i32(0);
-        encode_request_header_into_buffer(&mut frame, &header)?;
+        header.encode(&mut frame, R::header_version(version))?;
         request.encode(&mut frame, version)?;
         let length = i32::try_from(frame.len() - size_of::<i32>()).context("a long request")?;
         frame[..size_of::<i32>()].copy_from_slice(&length.to_be_bytes());

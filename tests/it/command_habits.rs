@@ -192,7 +192,10 @@ fn stopped_controller_is_removed_and_unregistered() {
         assert!(text.ends_with("Controller 3 is not registered any more.\n"), "{text}");
     }
     wait_for_voters(nodes[0].kafka_address(), &[1, 2]);
-    let log = successful_stdout(run(roots[0].path(), "dump node.properties --log"));
+    let log = successful_stdout(run(
+        roots[0].path(),
+        &format!("dump {} --log", nodes[0].kafka_address()),
+    ));
     assert_eq!(
         log.to_lowercase().replace('_', "").matches("unregistercontroller").count(),
         1,

@@ -135,7 +135,7 @@ def time_travel(look: Look) -> None:
     look.sees(r"Topic gone was deleted at .* Its records can be saved for 40 seconds")
     look.page.get_by_role("link", name="Its records can be saved").click()
     look.sees(r"Stop a broker now to save the records\. Brokers still have them, and delete them in 40 seconds")
-    look.sees(r"101\s+1 of 1 partition\s+It cannot be stopped safely\. 2 partitions would be below min")
+    look.sees(r"101\s+1 of 1 partition\s+It can be stopped\. 2 partitions would be below min")
     look.page.evaluate(f"() => {{ Date.now = () => {deleted['entries'][0]['time'] + 60_000}; }}")
     look.sees(r"Running brokers deleted its records at")
     look.page.evaluate("() => { Date.now = window.realNow; }")
