@@ -228,7 +228,7 @@ impl Quorum {
 
     /// Succeeds if this member answers at its address in the membership.
     pub(crate) async fn check_address(&self, id: BrokerId) -> Result<()> {
-        let identities = &self.0.quorum_check.latencies.identities;
+        let identities = &self.0.latencies.identities;
         peers::connect::check_address(identities, openraft_types::raft_node_id(id)).await
     }
 

@@ -98,7 +98,10 @@ async fn check_false_health(cluster: &Cluster) {
     let (mut timer, mut requests) = (interval(STATUS_INTERVAL), FuturesUnordered::new());
     for number in 0.. {
         let nodes = cluster.hosts();
-        let node = nodes[number % nodes.len()];
+        // `yakt status` asks a node for the leader, and then the leader for the health.
+        let first_node = nodes[number % nodes.len()];
+        let leader = cluster.state(first_node).and_then(|state| state.quorum.leader);
+        let node = leader.map_or(first_node, |id| Host(id.0 as usize));
         requests.push(async move {
             let asked_at = world::elapsed();
             let health = cluster.clients.status(node).await.unwrap().flatten();

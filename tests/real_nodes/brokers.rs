@@ -132,7 +132,9 @@ impl Broker {
                 (response.snapshot_id.end_offset, response.snapshot_id.epoch);
             return;
         }
-        let (before, after) = (log.high_watermark, response.high_watermark);
+        // Kafka's brokers ignore a high watermark of -1, which means that it is unknown.
+        let before = log.high_watermark;
+        let after = if response.high_watermark < 0 { before } else { response.high_watermark };
         if after < before {
             world::fail(
                 "high watermark",

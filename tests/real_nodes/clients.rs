@@ -99,7 +99,7 @@ impl Clients {
         })
     }
 
-    /// The health, as `yakt status` gets it from this node.
+    /// The health as this node judges it.
     pub(super) fn status(&self, node: Host) -> JoinHandle<Option<Option<ClusterHealth>>> {
         self.send(node, DESCRIBE_QUORUM_VERSION, describe_quorum(None), |response| {
             HealthAnswer::from_response(&response).map(|answer| answer.health)

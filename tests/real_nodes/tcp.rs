@@ -261,7 +261,7 @@ impl World {
         let Some(socket) = self.network.sockets.connected.get_mut(&id) else {
             return Poll::Pending;
         };
-        if let Some(error) = socket.error.or(socket.is_shut_down.then_some(Errno::PIPE)) {
+        if let Some(error) = socket.error.or_else(|| socket.is_shut_down.then_some(Errno::PIPE)) {
             return Poll::Ready(Err(error.into()));
         }
         let capacity = (2 * socket.window_bytes).clamp(SEND_BUFFER_BYTES.0, SEND_BUFFER_BYTES.1);
@@ -435,7 +435,7 @@ impl World {
     fn note_loss(&mut self, id: SocketId) {
         let Some(socket) = self.socket(id).filter(|socket| !socket.is_timer_set) else { return };
         socket.is_timer_set = true;
-        let (since, count) = *socket.loss.get_or_insert((Instant::now(), 0));
+        let (since, count) = *socket.loss.get_or_insert_with(|| (Instant::now(), 0));
         let (from, to, deadline) = (socket.host, socket.peer_host, since + socket.user_timeout);
         let first_timeout = RETRANSMISSION_TIMES.0 + self.network.round_trip(from, to);
         let timeout = (first_timeout * (1 << count.min(10))).min(RETRANSMISSION_TIMES.1);
@@ -469,7 +469,8 @@ impl World {
             let socket = &self.network.sockets.connected[&id];
             let (from, to, silence) = (socket.host, socket.peer_host, socket.heard_at.elapsed());
             let is_answered = !socket.is_forgotten
-                && self.arrival_time(from, to, 0).and(self.arrival_time(to, from, 0)).is_some();
+                && self.arrival_time(from, to, 0).is_some()
+                && self.arrival_time(to, from, 0).is_some();
             let has_peer = self.socket(id.peer()).is_some_and(|peer| peer.error.is_none());
             if self.network.link(from, to).is_refusing || is_answered && !has_peer {
                 self.end_connection(id, Errno::CONNRESET);

@@ -100,7 +100,7 @@ pub(super) enum Role {
     /// It has a leader, or must not lead.
     Follower,
     Candidate(Campaign),
-    Leader(LeaderTerm),
+    Leader(Box<LeaderTerm>),
 }
 
 #[derive(Debug)]
@@ -293,7 +293,7 @@ impl LeadershipMachine {
             Role::Leader(term) if term.vote == node.vote => term,
             _ => {
                 self.lease.renew(node.vote, &limits, now);
-                LeaderTerm::new(node.vote, now)
+                Box::new(LeaderTerm::new(node.vote, now))
             }
         };
         term.progress.update(quorum, term.elected_at, &limits, now);

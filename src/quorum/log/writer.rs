@@ -201,7 +201,10 @@ impl WriterThread {
         for callback in group.callbacks {
             callback.complete(Err(self.fault_handler.to_io_error()));
         }
-        while !group.should_stop {
+        if group.should_stop {
+            return;
+        }
+        loop {
             match environment::receive(&mut operations, IDLE_TIMEOUT).await.map(|op| *op) {
                 Ok(StoreOperation::Stop) | Err(RecvTimeoutError::Disconnected) => return,
                 Ok(op) => fail_operation(op, &self.fault_handler),

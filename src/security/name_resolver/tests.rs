@@ -224,6 +224,7 @@ async fn password_is_not_sent_to_the_last_address_of_a_missing_name() {
         let client = dial::connect_and_authenticate(
             &security,
             &test.resolver,
+            None,
             &endpoint,
             None,
             WAIT_TIMEOUT,

@@ -112,14 +112,26 @@ async fn assert_recovers_from_damage(label: &str, part: SnapshotPart, damage: fn
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damaged_snapshot_falls_back_to_older_one() {
-    assert_recovers_from_damage("a bit of the checkpoint", SnapshotPart::Checkpoint, flip_bit)
+    Box::pin(assert_recovers_from_damage(
+        "a bit of the checkpoint",
+        SnapshotPart::Checkpoint,
+        flip_bit,
+    ))
+    .await;
+    Box::pin(assert_recovers_from_damage(
+        "a short checkpoint",
+        SnapshotPart::Checkpoint,
+        truncate_file,
+    ))
+    .await;
+    Box::pin(assert_recovers_from_damage("no checkpoint", SnapshotPart::Checkpoint, remove_file))
         .await;
-    assert_recovers_from_damage("a short checkpoint", SnapshotPart::Checkpoint, truncate_file)
+    Box::pin(assert_recovers_from_damage("a bit of the side file", SnapshotPart::Side, flip_bit))
         .await;
-    assert_recovers_from_damage("no checkpoint", SnapshotPart::Checkpoint, remove_file).await;
-    assert_recovers_from_damage("a bit of the side file", SnapshotPart::Side, flip_bit).await;
-    assert_recovers_from_damage("a short side file", SnapshotPart::Side, truncate_file).await;
-    assert_recovers_from_damage("not a Raft state file", SnapshotPart::Side, remove_file).await;
+    Box::pin(assert_recovers_from_damage("a short side file", SnapshotPart::Side, truncate_file))
+        .await;
+    Box::pin(assert_recovers_from_damage("not a Raft state file", SnapshotPart::Side, remove_file))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
