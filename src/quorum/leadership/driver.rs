@@ -32,7 +32,7 @@ use crate::quorum::peers::link_progress::PeerLinks;
 use crate::settings::Settings;
 use crate::time_and_random::{RandomSource, Ticks};
 
-/// So many actions can wait for openraft. Further ones are left out, since later steps repeat them.
+/// So many actions can wait for openraft. Further ones are left out: openraft is blocked, and the others elect a leader.
 const WAITING_ACTIONS_MAX: usize = 64;
 /// How often a leader that shuts down looks at its handover.
 const HANDOVER_CHECK_INTERVAL: Duration = Duration::from_millis(2);
@@ -192,7 +192,9 @@ impl DriverInner {
         loop {
             let server = metrics.borrow_and_update().clone();
             let leader_vote = lock(&self.machine).lease.leader_vote;
-            role.update(&server, leader_vote, *removed_watch.borrow_and_update());
+            // No guard of a watch may be held during the update, which reads the same watches.
+            let is_removed = *removed_watch.borrow_and_update();
+            role.update(&server, leader_vote, is_removed);
             let (node, now) = (self.situation(server.vote, server.state), Instant::now());
             let (actions, wake_at) = {
                 let mut machine = lock(&self.machine);

@@ -64,7 +64,7 @@ pub(super) struct TermProgress {
     pub(super) contact_at: Instant,
     /// The commit index, and since when later entries wait.
     committed: (Option<u64>, Instant),
-    /// What the voters have acknowledged, and since when they lack later entries.
+    /// What the voters have acknowledged, and since when later entries wait although no bytes are on their way.
     acknowledged: (Vec<(Option<u64>, u64)>, Instant),
     /// An entry that is not applied yet, and when this leader had it.
     awaited_entry: Option<(Option<u64>, Instant)>,
@@ -146,7 +146,15 @@ impl TermProgress {
             self.committed = (quorum.commit_index, now);
         }
         let positions = quorum.voters.iter().map(|voter| (voter.match_index, voter.snapshot_bytes));
-        if self.committed.1 == now || !positions.clone().eq(self.acknowledged.0.iter().copied()) {
+        let has_moving_bytes = quorum.voters.iter().any(|voter| {
+            voter.is_responsive
+                && !voter.entries_wait_time.is_zero()
+                && voter.overdue_time.is_zero()
+        });
+        if self.committed.1 == now
+            || has_moving_bytes
+            || !positions.clone().eq(self.acknowledged.0.iter().copied())
+        {
             self.acknowledged = (positions.collect(), now);
         }
         if let Some((_, since)) = self.awaited_entry.take_if(|it| quorum.applied_index >= it.0) {
@@ -198,7 +206,7 @@ impl TermProgress {
         {
             Some(ResignReason::StuckEntries)
         } else {
-            let time_limit = limits.standstill * factor + quorum.allowance(limits);
+            let time_limit = limits.standstill + quorum.allowance(limits);
             (now - self.acknowledged.1 > time_limit).then_some(ResignReason::StuckEntries)
         }
     }

@@ -139,6 +139,17 @@ fn each_resignation_that_has_not_helped_doubles_the_wait() {
 }
 
 #[test]
+fn leader_tries_once_whether_another_has_faster_links() {
+    let send_slowly = |quorum: &mut QuorumProgress, time| {
+        quorum.voters.iter_mut().for_each(|voter| voter.entries_wait_time = time);
+    };
+    let mut test = TestMachine::leader();
+    assert_eq!(test.resignation(send_slowly), Some((4_100, ResignReason::StuckEntries, 3)));
+    test.win_election();
+    assert_eq!(test.resignation(send_slowly), None);
+}
+
+#[test]
 fn request_needs_a_successor_that_can_be_elected() {
     let mut test = TestMachine::leader();
     assert_eq!(test.request(ResignReason::UnreachedByBrokers(vec![4])), None);
