@@ -54,10 +54,11 @@ async fn request_unclean_elections(outage: &mut Outage<'_>) {
     assert_eq!(client.call_api(&request).await.unwrap().error_code, 0);
 }
 
-/// `YAKT_OUTAGE_TOPICS` sets the number of topics. More than 50 need several requests to each broker.
+/// `YAKT_OUTAGE_TOPICS` sets the number of topics. More than 50 need several requests to each broker. A debug build needs a whole
+/// core to compare so many within the time limit of an election, so `scripts/test` runs that size alone.
 #[tokio::test]
 async fn best_log_is_elected_after_a_power_loss() {
-    let topics = std::env::var("YAKT_OUTAGE_TOPICS").map_or(60, |text| text.parse().unwrap());
+    let topics = std::env::var("YAKT_OUTAGE_TOPICS").map_or(2, |text| text.parse().unwrap());
     let env = environment();
     let mut outage = Outage::begin(&env, topics, "").await.unwrap();
     let time = outage.recover_by_comparison().await.unwrap();

@@ -47,8 +47,8 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::controller::QuorumEvent;
     use crate::controller::quorum_controller::ControllerEvent;
+    use crate::controller::{ProposalOutcome, QuorumEvent};
     use crate::image::Image;
     use crate::rules::activation_records::default_seeds;
     use crate::time_and_random::{RandomSource, Ticks};
@@ -61,27 +61,29 @@ mod tests {
         let mut controller =
             QuorumController::new(Arc::default(), default_seeds(30), RandomSource::seeded(1));
         let mut follower_image = Image::default();
-        let mut last_time = |effects: StepEffects| {
+        // Commits the proposals, because no idle record is written while one is in flight.
+        let mut last_time = |effects: StepEffects, controller: &mut QuorumController, now| {
             assert!(!effects.proposals.is_empty());
             for proposal in effects.proposals {
                 follower_image.apply_batch(&proposal.batch, &[]).unwrap();
                 assert_eq!(follower_image, proposal.after);
+                let (ticket, outcome) = (proposal.ticket, ProposalOutcome::Applied);
+                controller
+                    .step(ControllerEvent::Quorum(QuorumEvent::Outcome { ticket, outcome }), now);
             }
             follower_image.last_time()
         };
         let election = QuorumEvent::Leading { epoch: 1, image: Image::default() };
-        assert_eq!(
-            last_time(controller.step(ControllerEvent::Quorum(election), at(FUTURE, 0))),
-            FUTURE
-        );
+        let effects = controller.step(ControllerEvent::Quorum(election), at(FUTURE, 0));
+        assert_eq!(last_time(effects, &mut controller, at(FUTURE, 0)), FUTURE);
         assert!(controller.correct_log_time(at(NOW, 1), || false).is_none());
         assert!(controller.correct_log_time(at(FUTURE - 50_000, 1), || true).is_none());
-        assert_eq!(last_time(controller.step(ControllerEvent::Tick, at(NOW, 1))), FUTURE);
-        assert_eq!(last_time(controller.correct_log_time(at(NOW, 2), || true).unwrap()), NOW);
+        let effects = controller.step(ControllerEvent::Tick, at(NOW, 1));
+        assert_eq!(last_time(effects, &mut controller, at(NOW, 1)), FUTURE);
+        let effects = controller.correct_log_time(at(NOW, 1), || true).unwrap();
+        assert_eq!(last_time(effects, &mut controller, at(NOW, 1)), NOW);
         assert!(controller.correct_log_time(at(NOW, 2), || true).is_none());
-        assert_eq!(
-            last_time(controller.step(ControllerEvent::Tick, at(NOW + 5_000, 7))),
-            NOW + 5_000
-        );
+        let effects = controller.step(ControllerEvent::Tick, at(NOW + 5_000, 7));
+        assert_eq!(last_time(effects, &mut controller, at(NOW + 5_000, 7)), NOW + 5_000);
     }
 }
