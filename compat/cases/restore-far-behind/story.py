@@ -98,7 +98,7 @@ def main() -> None:
 
         say("the topic is restored while the broker runs and is cut off")
         broker.pause()
-        until("the broker is fenced", lambda: "0 of 1 are alive" in cluster.yakt("status", cluster.at_controllers))
+        until("the broker is fenced", lambda: "; fenced: 1" in cluster.yakt("status", cluster.at_controllers))
         assert frames.delete_topic(cluster.controller, "cut-off") == 0
         cluster.restore("--topics")
         broker.resume()
