@@ -44,10 +44,10 @@ pub(crate) async fn receive<T>(
     receiver.recv_timeout(time_limit)
 }
 
-/// Follows a message to a thread. A real thread wakes by itself.
+/// This function does nothing in a real process. The simulation uses it to run the thread that received a message.
 pub(crate) fn wake_threads() {}
 
-/// Precedes a sync. A real sync takes its time by itself.
+/// This function does nothing in a real process. The simulation uses it to delay a sync.
 pub(crate) async fn wait_for_disk() {}
 
 /// The addresses of a host name, as `system_lookup` finds them.
