@@ -120,7 +120,7 @@ struct QuorumInner {
     raft: Raft<TypeConfig, StateMachine>,
     proposer: Proposer,
     forwarder: Forwarder,
-    peer_server: PeerServer,
+    peer_server: Arc<PeerServer>,
     voter_manager: VoterManager,
     latencies: Latencies,
     replica_rows: ReplicaRows,
@@ -261,7 +261,7 @@ impl Quorum {
     /// connection must be passed in their order, each future must be polled at once, and the responses must
     /// be sent in the same order.
     pub fn answer_peer(&self, key: i16, version: i16, body: Bytes) -> BoxedFuture<Option<Bytes>> {
-        let peer_server = self.0.peer_server.clone();
+        let peer_server = Arc::clone(&self.0.peer_server);
         Box::pin(async move { peer_server.serve_request(key, version, body).await })
     }
 

@@ -25,7 +25,7 @@ use crate::time_and_random::{Clock, RandomSource, SystemClock};
 use crate::{format, node, text_normalization};
 
 /// The default log filter: YAKt's own messages, and warnings of the libraries. openraft warns at every
-/// heartbeat that a peer misses; `quorum/peers/reachability_log.rs` logs that once. openraft also logs an
+/// heartbeat that a peer misses; `quorum/peers/peer_client.rs` logs that once. openraft also logs an
 /// error for each request during its shutdown, although the caller gets an error response.
 const LOG_FILTER: &str = "warn,yakt=info,kafka.authorizer.logger=info,openraft=error,openraft::raft=off,openraft::core::heartbeat=off";
 

@@ -10,7 +10,6 @@ pub(super) mod quorum_state;
 pub(super) mod raft_log_storage;
 pub(super) mod open_store;
 pub(super) mod store_layout;
-pub(super) mod stream_restarts;
 pub(super) mod unreadable_entries;
 pub(super) mod writer;
 pub(super) mod sync_times;

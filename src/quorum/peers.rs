@@ -12,7 +12,6 @@ pub(super) mod identity_check;
 pub(super) mod peer_client;
 pub(super) mod peer_connection;
 pub(super) mod raft_network;
-pub(super) mod reachability_log;
 pub(super) mod replication_receiver;
 pub(super) mod watch_host_names;
 mod heartbeats;

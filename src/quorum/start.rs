@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use futures::TryFutureExt;
 use openraft::Raft;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -28,9 +29,8 @@ use super::leadership::replica_rows::ReplicaRows;
 use super::log::open_store::LogStore;
 use super::log::{deleted_directory_check, raft_log_storage};
 use super::membership::add_remove_voters::VoterManager;
-use super::membership::{
-    join, peer_comparison, peer_status_exchange, quorum_bootstrap, skip_used_terms,
-};
+use super::membership::quorum_bootstrap::{self, bootstrap_quorum};
+use super::membership::{join, peer_comparison, peer_status_exchange, skip_used_terms};
 use super::openraft_types::{Member, TypeConfig, raft_node_id};
 use super::peer_server::PeerServer;
 use super::peers::configured_addresses;
@@ -39,6 +39,7 @@ use super::peers::hard_states_file::PeerHardStatesFile;
 use super::peers::identity_check::PeerIdentities;
 use super::peers::link_progress::PeerLinks;
 use super::peers::raft_network::PeerNetwork;
+use super::peers::replication_receiver::ReplicationReceiver;
 use super::peers::watch_host_names::watch_host_names;
 use super::publisher::Publisher;
 use super::snapshot::SnapshotStore;
@@ -63,72 +64,67 @@ impl Quorum {
         clock: Arc<dyn Clock>,
         voters: Vec<Voter>,
     ) -> Result<(Self, QuorumEvents, watch::Receiver<Arc<PublishedState>>)> {
-        let (raft_environment, event_receiver, state_receiver) =
+        let (node, event_receiver, state_receiver) =
             RaftEnvironment::open(settings, security, clock).await?;
-        let raft = raft_environment.start_raft().await?;
-        skip_used_terms::raise_term_of_single_voter(
-            &raft,
-            raft_environment.identities.local_key().node_id,
-            raft_environment.clock.now(),
-        )
-        .await?;
-        let initial_members =
-            quorum_bootstrap::initial_members(&raft_environment.settings, &voters);
-        raft_environment.load_membership(&raft).await?;
-        let log = raft_environment.store.log.clone();
-        let log_format = log.log_format().clone();
-        let voter_manager = VoterManager::new(
-            raft.clone(),
-            raft_environment.latencies(),
-            raft_environment.links.clone(),
-            log,
-            Arc::clone(&raft_environment.settings),
-        );
-        let leadership_driver = LeadershipDriver::new(
-            raft.clone(),
-            raft_environment.store.log.clone(),
-            raft_environment.links.clone(),
-            raft_environment.latencies(),
-            Arc::clone(&raft_environment.settings),
-        );
-        let peer_server = raft_environment.peer_server(
-            &raft,
-            &voter_manager,
-            quorum_bootstrap::voters_text(&initial_members),
-            &leadership_driver,
-        );
-        let replica_rows = raft_environment.replica_rows(&raft);
+        let raft = node.start_raft().await?;
+        let local_id = node.identities.local_key().node_id;
+        skip_used_terms::raise_term_of_single_voter(&raft, local_id, node.clock.now()).await?;
+        let initial_members = quorum_bootstrap::initial_members(&node.settings, &voters);
+        node.load_membership(&raft).await?;
+        let (log, links) = (|| node.store.log.clone(), || node.links.clone());
+        let (settings, identities) = (|| Arc::clone(&node.settings), || node.identities.clone());
+        let sync_times = node.store.log.writer().sync_times().clone();
+        let latencies = Latencies { sync_times, identities: identities() };
+        let voter_manager =
+            VoterManager::new(raft.clone(), latencies.clone(), links(), log(), settings());
+        let leadership_driver =
+            LeadershipDriver::new(raft.clone(), log(), links(), latencies.clone(), settings());
+        let peer_server = Arc::new(PeerServer {
+            raft: raft.clone(),
+            replication_receiver: ReplicationReceiver::new(
+                raft.clone(),
+                log(),
+                node.settings.metadata_log_dir.clone(),
+                node.identities.divergence().clone(),
+            ),
+            leadership: leadership_driver.clone(),
+            identities: identities(),
+            log: log(),
+            shutdown: Default::default(),
+            voter_manager: voter_manager.clone(),
+            voters_text: quorum_bootstrap::voters_text(&initial_members),
+            fault_handler: node.fault_handler.clone(),
+        });
+        let replica_rows = ReplicaRows {
+            raft: raft.clone(),
+            publisher: node.publisher.clone(),
+            history: node.history.clone(),
+            identities: identities(),
+            clock: Arc::clone(&node.clock),
+            caught_up_times: Arc::default(),
+            published_at: None,
+        };
         let proposer = Proposer::new(
             raft.clone(),
-            raft_environment.proposed_images.clone(),
-            log_format,
+            node.proposed_images.clone(),
+            node.store.log.log_format().clone(),
             leadership_driver.lost_epoch(),
-            raft_environment.event_sender.clone(),
+            node.event_sender.clone(),
         );
-        let time_limit_ms = raft_environment.settings.controller_quorum_fetch_timeout_ms as u64;
-        let latencies = raft_environment.latencies();
+        let (fetch_timeout, measurements) = (node.fetch_timeout(), latencies.clone());
         let (forwarder, forwarder_task) = Forwarder::start(
-            raft_environment.publisher.clone(),
-            raft_environment.identities.connection_security().clone(),
-            Box::new(move || Duration::from_millis(time_limit_ms) + latencies.round_time()),
-            &raft_environment.fault_handler,
+            node.publisher.clone(),
+            node.identities.connection_security().clone(),
+            Box::new(move || fetch_timeout + measurements.round_time()),
+            &node.fault_handler,
         );
         let mut tasks = vec![forwarder_task];
-        let names_task = watch_host_names(
-            raft_environment.identities.clone(),
-            Arc::clone(&raft_environment.settings),
-        );
-        tasks.push(raft_environment.fault_handler.spawn_vital("name resolution", names_task));
-        tasks.extend(raft_environment.spawn_background_tasks(&raft, &voter_manager));
-        tasks.extend(raft_environment.spawn_leadership_tasks(
-            &raft,
-            &leadership_driver,
-            replica_rows.clone(),
-        ));
-        tasks.push(raft_environment.spawn_damage_repair(&raft));
-        tasks.extend(raft_environment.bootstrap_or_join(&raft, initial_members));
+        tasks.extend(node.spawn_background_tasks(&raft, &voter_manager));
+        tasks.extend(node.spawn_leadership_tasks(&raft, &leadership_driver, replica_rows.clone()));
+        tasks.extend(node.bootstrap_or_join(&raft, initial_members));
+        let RaftEnvironment { store, hard_states_file, .. } = node;
         let inner = QuorumInner {
-            latencies: raft_environment.latencies(),
+            latencies,
             leadership_driver,
             raft,
             proposer,
@@ -136,16 +132,12 @@ impl Quorum {
             peer_server,
             voter_manager,
             replica_rows,
-            leadership: raft_environment.leadership,
-            publisher: raft_environment.publisher,
-            event_sender: raft_environment.event_sender,
-            fault_handler: raft_environment.fault_handler,
-            settings: raft_environment.settings,
-            running_state: Mutex::new(Some(RunningState {
-                store: raft_environment.store,
-                hard_states_file: raft_environment.hard_states_file,
-                tasks,
-            })),
+            leadership: node.leadership,
+            publisher: node.publisher,
+            event_sender: node.event_sender,
+            fault_handler: node.fault_handler,
+            settings: node.settings,
+            running_state: Mutex::new(Some(RunningState { store, hard_states_file, tasks })),
         };
         Ok((Self(Arc::new(inner)), event_receiver, state_receiver))
     }
@@ -176,61 +168,46 @@ impl RaftEnvironment {
     ) -> Result<(Self, QuorumEvents, watch::Receiver<Arc<PublishedState>>)> {
         let quorum_clock = Arc::new(QuorumClock::new(clock));
         let clock: Arc<dyn Clock> = quorum_clock.clone();
-        let fault = FaultHandler::new();
-        let (events, event_receiver) = mpsc::unbounded_channel();
-        let publisher = Publisher::new(initial_state(&settings));
+        let fault_handler = FaultHandler::new();
+        let (event_sender, event_receiver) = mpsc::unbounded_channel();
+        let quorum = QuorumView { node_id: settings.node_id.0, ..QuorumView::default() };
+        let publisher = Publisher::new(PublishedState { quorum, ..PublishedState::default() });
         let state_receiver = publisher.subscribe();
-        let local_key = ReplicaKey {
-            node_id: raft_node_id(settings.node_id),
-            directory_id: settings.directory_id,
-        };
-        let leadership = Leadership::new(
-            local_key.node_id,
-            Arc::clone(&clock),
-            publisher.clone(),
-            events.clone(),
-        );
-        let (store, snapshots) = open_store(&settings, &clock, &publisher, &fault).await?;
-        let excluded_directories = settings.left_behind.clone();
-        let configured_voters = configured_addresses::configured_members(&settings);
+        let node_id = raft_node_id(settings.node_id);
+        let leadership =
+            Leadership::new(node_id, Arc::clone(&clock), publisher.clone(), event_sender.clone());
+        let (store, snapshots) = open_store(&settings, &clock, &publisher, &fault_handler).await?;
         let identities = PeerIdentities::with_clock(
             settings.cluster_id.clone(),
-            local_key,
+            ReplicaKey { node_id, directory_id: settings.directory_id },
             security,
-            configured_voters,
+            configured_addresses::configured_members(&settings),
             quorum_clock,
         );
+        let hard_states_file =
+            PeerHardStatesFile::load(&settings.metadata_log_dir, identities.clone());
+        let is_formatted = settings.is_formatted_by_administrator;
+        identities.divergence().set_local_log(publisher.clone(), node_id, is_formatted);
+        identities.set_excluded_directories(
+            settings.left_behind.iter().map(|(id, directory)| (raft_node_id(*id), *directory)),
+        );
+        let history =
+            StoredLogHistory::new(store.entries_keyspace.clone(), snapshots.retained_states());
         let raft_environment = Self {
-            hard_states_file: PeerHardStatesFile::load(
-                &settings.metadata_log_dir,
-                identities.clone(),
-            ),
-            identities,
-            links: PeerLinks::default(),
-            history: StoredLogHistory::new(
-                store.entries_keyspace.clone(),
-                snapshots.retained_states(),
-            ),
-            proposed_images: ProposedImages::default(),
             settings,
             clock,
-            fault_handler: fault,
-            event_sender: events,
+            fault_handler,
+            event_sender,
             publisher,
             leadership,
+            proposed_images: ProposedImages::default(),
+            identities,
+            links: PeerLinks::default(),
+            hard_states_file,
             store,
             snapshots,
+            history,
         };
-        let publisher = raft_environment.publisher.clone();
-        let is_formatted = raft_environment.settings.is_formatted_by_administrator;
-        raft_environment.identities.divergence().set_local_log(
-            publisher,
-            local_key.node_id,
-            is_formatted,
-        );
-        let excluded_directories =
-            excluded_directories.iter().map(|(id, directory)| (raft_node_id(*id), *directory));
-        raft_environment.identities.set_excluded_directories(excluded_directories);
         Ok((raft_environment, event_receiver, state_receiver))
     }
 
@@ -251,9 +228,7 @@ impl RaftEnvironment {
             self.heartbeat_interval(),
         );
         let id = self.identities.local_key().node_id;
-        let log = self.store.log.clone();
-        let network = log.stream_restarts().wrap(network);
-        let raft = Raft::new(id, config, network, log, state_machine).await;
+        let raft = Raft::new(id, config, network, self.store.log.clone(), state_machine).await;
         raft.map_err(|error| match self.fault_handler.sentence() {
             Some(message) => anyhow::anyhow!("{message}"),
             None => anyhow::anyhow!("cannot start raft: {error}"),
@@ -280,44 +255,12 @@ impl RaftEnvironment {
         Ok(())
     }
 
-    fn peer_server(
-        &self,
-        raft: &Raft<TypeConfig, StateMachine>,
-        voter_manager: &VoterManager,
-        voters: String,
-        leadership_driver: &LeadershipDriver,
-    ) -> PeerServer {
-        PeerServer::new(
-            raft.clone(),
-            self.identities.clone(),
-            self.store.log.clone(),
-            voter_manager.clone(),
-            self.settings.metadata_log_dir.clone(),
-            voters,
-            leadership_driver.clone(),
-            self.fault_handler.clone(),
-        )
-    }
-
-    fn replica_rows(&self, raft: &Raft<TypeConfig, StateMachine>) -> ReplicaRows {
-        ReplicaRows {
-            raft: raft.clone(),
-            publisher: self.publisher.clone(),
-            history: self.history.clone(),
-            identities: self.identities.clone(),
-            clock: Arc::clone(&self.clock),
-            caught_up_times: Arc::default(),
-            published_at: None,
-        }
-    }
-
     fn heartbeat_interval(&self) -> Duration {
         Duration::from_millis(self.settings.raft_heartbeat_ms)
     }
 
-    fn latencies(&self) -> Latencies {
-        let sync_times = self.store.log.writer().sync_times().clone();
-        Latencies { sync_times, identities: self.identities.clone() }
+    fn fetch_timeout(&self) -> Duration {
+        Duration::from_millis(self.settings.controller_quorum_fetch_timeout_ms.unsigned_abs())
     }
 
     /// Starts the state machine of leadership, and the tasks that give it inputs.
@@ -328,9 +271,8 @@ impl RaftEnvironment {
         rows: ReplicaRows,
     ) -> Vec<JoinHandle<()>> {
         let (identities, log) = (|| self.identities.clone(), || self.store.log.clone());
-        let fetch_timeout_ms = self.settings.controller_quorum_fetch_timeout_ms.unsigned_abs();
-        let silence_max = Duration::from_millis(fetch_timeout_ms);
-        let role = RoleReporter::new(self.leadership.clone(), identities(), log(), silence_max);
+        let role =
+            RoleReporter::new(self.leadership.clone(), identities(), log(), self.fetch_timeout());
         let resign = |reason: ResignReason| {
             let driver = driver.clone();
             move || driver.ask_to_resign(reason.clone())
@@ -370,7 +312,7 @@ impl RaftEnvironment {
         &self,
         raft: &Raft<TypeConfig, StateMachine>,
         voter_manager: &VoterManager,
-    ) -> [JoinHandle<()>; 6] {
+    ) -> Vec<JoinHandle<()>> {
         let retention_task = LogRetention {
             raft: raft.clone(),
             settings: Arc::clone(&self.settings),
@@ -381,39 +323,33 @@ impl RaftEnvironment {
             log_keyspace: self.store.entries_keyspace.clone(),
             meta_keyspace: self.store.meta_keyspace.clone(),
         };
-        let repair_task = voter_manager.clone().run_repair_loop();
-        let directory = self.settings.metadata_log_dir.clone();
-        let directory_task =
-            deleted_directory_check::watch_directory(directory, self.fault_handler.clone());
-        let clock_task =
-            peer_comparison::compare_clocks(self.identities.clone(), self.publisher.clone());
-        let fault = &self.fault_handler;
-        let hard_state_task = peer_status_exchange::check_own_hard_state(
-            self.identities.clone(),
-            self.store.log.clone(),
-        );
-        [
-            fault.spawn_vital("the check of hard states", hard_state_task),
-            fault.spawn_vital(
-                "the file of hard states",
-                self.hard_states_file.clone().write_periodically(),
-            ),
-            fault.spawn_vital("log retention", retention_task.run()),
-            fault.spawn_vital("the check of the voter set", repair_task),
-            fault.spawn_vital("the check of the data directory", directory_task),
-            fault.spawn_vital("the comparison of clocks", clock_task),
-        ]
-    }
-
-    fn spawn_damage_repair(&self, raft: &Raft<TypeConfig, StateMachine>) -> JoinHandle<()> {
-        let repair = DamageRepair {
+        let damage_repair = DamageRepair {
             raft: raft.clone(),
             snapshots: self.snapshots.clone(),
             history: self.history.clone(),
             log: self.store.log.clone(),
+            links: self.links.clone(),
             findings: self.identities.connection_security().findings().clone(),
         };
-        self.fault_handler.spawn_vital("the repair of damaged storage", repair.run())
+        let (fault, identities) = (&self.fault_handler, || self.identities.clone());
+        let names_task = watch_host_names(identities(), Arc::clone(&self.settings));
+        let hard_state_task =
+            peer_status_exchange::check_own_hard_state(identities(), self.store.log.clone());
+        let file_task = self.hard_states_file.clone().write_periodically();
+        let directory = self.settings.metadata_log_dir.clone();
+        let directory_task = deleted_directory_check::watch_directory(directory, fault.clone());
+        let clock_task = peer_comparison::compare_clocks(identities(), self.publisher.clone());
+        vec![
+            fault.spawn_vital("name resolution", names_task),
+            fault.spawn_vital("the check of hard states", hard_state_task),
+            fault.spawn_vital("the file of hard states", file_task),
+            fault.spawn_vital("log retention", retention_task.run()),
+            fault
+                .spawn_vital("the check of the voter set", voter_manager.clone().run_repair_loop()),
+            fault.spawn_vital("the check of the data directory", directory_task),
+            fault.spawn_vital("the comparison of clocks", clock_task),
+            fault.spawn_vital("the repair of damaged storage", damage_repair.run()),
+        ]
     }
 
     /// Starts the tasks that make this node a member.
@@ -421,48 +357,21 @@ impl RaftEnvironment {
         &self,
         raft: &Raft<TypeConfig, StateMachine>,
         members: BTreeMap<u64, Member>,
-    ) -> impl Iterator<Item = JoinHandle<()>> {
-        let raft = raft.clone();
-        let identities = self.identities.clone();
-        let fault = self.fault_handler.clone();
-        let settings = Arc::clone(&self.settings);
-        let clock = Arc::clone(&self.clock);
-        let is_initial = members.contains_key(&identities.local_key().node_id);
-        let join_task = join::run_join_loop(
-            raft.clone(),
-            identities.clone(),
-            Arc::clone(&settings),
-            is_initial,
-            self.store.log.last_log_id().is_none(),
-        );
-        let join_task = self.fault_handler.spawn_vital("joining the quorum", join_task);
-        let log = self.store.log.clone();
-        let bootstrap_task = is_initial.then(|| {
-            let bootstrap_task = async move {
-                let result = quorum_bootstrap::bootstrap_quorum(
-                    raft,
-                    identities,
-                    members,
-                    settings,
-                    log,
-                    || clock.now(),
-                )
-                .await;
-                if let Err(error) = result {
-                    fault.raise_fault(format!("{error:#}"));
-                }
-            };
-            self.fault_handler.spawn_vital("creating the quorum", bootstrap_task)
-        });
-        std::iter::once(join_task).chain(bootstrap_task)
-    }
-}
-
-/// The published state before anything is known.
-fn initial_state(settings: &Settings) -> PublishedState {
-    PublishedState {
-        quorum: QuorumView { node_id: settings.node_id.0, ..QuorumView::default() },
-        ..PublishedState::default()
+    ) -> Vec<JoinHandle<()>> {
+        let (identities, settings) = (|| self.identities.clone(), || Arc::clone(&self.settings));
+        let (log, clock) = (self.store.log.clone(), Arc::clone(&self.clock));
+        let is_initial = members.contains_key(&self.identities.local_key().node_id);
+        let is_empty = log.last_log_id().is_none();
+        let join_task =
+            join::run_join_loop(raft.clone(), identities(), settings(), is_initial, is_empty);
+        let mut tasks = vec![self.fault_handler.spawn_vital("joining the quorum", join_task)];
+        if is_initial {
+            let (fault, now) = (self.fault_handler.clone(), move || clock.now());
+            let task = bootstrap_quorum(raft.clone(), identities(), members, settings(), log, now)
+                .unwrap_or_else(move |error| fault.raise_fault(format!("{error:#}")));
+            tasks.push(self.fault_handler.spawn_vital("creating the quorum", task));
+        }
+        tasks
     }
 }
 

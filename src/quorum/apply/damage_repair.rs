@@ -15,6 +15,7 @@ use crate::metrics::node_findings::{FindingKind, NodeFindings};
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::log::unreadable_entries::UnreadableEntry;
 use crate::quorum::openraft_types::TypeConfig;
+use crate::quorum::peers::link_progress::PeerLinks;
 use crate::quorum::snapshot::SnapshotStore;
 
 /// How often the reports of readers are checked. A broker's request for a damaged snapshot waits longer than this.
@@ -31,6 +32,7 @@ pub(crate) struct DamageRepair {
     pub(crate) snapshots: SnapshotStore,
     pub(crate) history: StoredLogHistory,
     pub(crate) log: RaftLog,
+    pub(crate) links: PeerLinks,
     pub(crate) findings: NodeFindings,
 }
 
@@ -79,7 +81,7 @@ impl DamageRepair {
         }
         if Some(index) > self.log.last_purged_id().map(|id| id.index) {
             self.raft.trigger().purge_log(newest_index).await?;
-            self.log.stream_restarts().restart_all();
+            self.links.note_purged_log();
         }
         Ok(())
     }

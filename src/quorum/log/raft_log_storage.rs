@@ -26,7 +26,6 @@ use openraft::{OptionalSend, entry::RaftEntry};
 use super::group_commit::StoreOperation;
 use super::quorum_state::{HardState, REJOIN_ADVICE};
 use super::store_layout;
-use super::stream_restarts::StreamRestarts;
 use super::unreadable_entries::{self, UnreadableEntry, UnreadableEntryReport};
 use super::writer::LogWriter;
 use crate::locks::lock;
@@ -54,7 +53,6 @@ struct RaftLogInner {
     cache_bytes_max: usize,
     cache: Mutex<RaftLogCache>,
     unreadable_entries: UnreadableEntryReport,
-    stream_restarts: StreamRestarts,
 }
 
 /// The state of the store at start.
@@ -108,7 +106,6 @@ impl RaftLog {
             cache_bytes_max,
             cache: Mutex::new(memory),
             unreadable_entries: UnreadableEntryReport::default(),
-            stream_restarts: StreamRestarts::default(),
         }))
     }
 
@@ -120,11 +117,6 @@ impl RaftLog {
     /// The entries that replication could not read.
     pub(crate) fn unreadable_entries(&self) -> &UnreadableEntryReport {
         &self.0.unreadable_entries
-    }
-
-    /// Ends the streams that replicate this log.
-    pub(crate) fn stream_restarts(&self) -> &StreamRestarts {
-        &self.0.stream_restarts
     }
 
     /// The formats of this node.

@@ -1,3 +1,5 @@
+use std::sync::Arc;
+
 use super::*;
 use crate::ids::{BrokerId, Uuid};
 use crate::quorum::Quorum;
@@ -77,7 +79,7 @@ async fn entries_with_a_gap_are_refused() {
     }
     let highest_id = Some(log_id(TERM, u64::MAX));
     assert_eq!(append(node, highest_id, &[(TERM, 0)], None).await, PeerStatus::Refused);
-    assert_eq!(node.0.peer_server.0.log.last_log_id(), last_id);
+    assert_eq!(node.0.peer_server.log.last_log_id(), last_id);
     assert_eq!(append(node, last_id, &[(TERM, 2), (TERM, 3)], None).await, PeerStatus::Accepted);
     node.stop().await.unwrap();
 }

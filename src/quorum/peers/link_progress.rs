@@ -39,6 +39,10 @@ pub(crate) struct Link {
     awaited_entries: Option<AwaitedEntries>,
     /// The bytes of the current snapshot transfer that it has acknowledged; 0 if there is none.
     pub(crate) snapshot_bytes: u64,
+    /// Whether its last request has failed.
+    pub(super) is_unreachable: bool,
+    /// Whether the log was purged beyond an unreadable entry since the current stream of appends began.
+    pub(super) is_log_purged: bool,
 }
 
 /// The oldest request with entries that has no response. It outlives its connection.
@@ -62,6 +66,12 @@ impl PeerLinks {
     /// Gives access to the link to this node.
     pub(crate) fn with_link<T>(&self, node: u64, access: impl FnOnce(&mut Link) -> T) -> T {
         access(lock(&self.0).entry(node).or_default())
+    }
+
+    /// Ends all streams of appends. openraft chooses between entries and a snapshot only when a stream begins, so one that has
+    /// reached an unreadable entry would send empty requests for ever.
+    pub(crate) fn note_purged_log(&self) {
+        lock(&self.0).values_mut().for_each(|link| link.is_log_purged = true);
     }
 }
 

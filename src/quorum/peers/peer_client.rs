@@ -1,8 +1,9 @@
 //! Sends requests to one other controller, on a connection that is opened when it is first needed.
 
+use std::mem::replace;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use openraft::AnyError;
 use openraft::error::Unreachable;
@@ -19,6 +20,8 @@ use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::PeerStatus;
 use crate::quorum::log::quorum_state::HardState;
 use crate::quorum::openraft_types::{Member, TypeConfig};
+
+const LOG_TARGET: &str = "yakt::quorum::peers::reachability_log";
 
 /// One connection to one peer, for one purpose.
 pub(crate) struct PeerClient {
@@ -43,9 +46,11 @@ impl PeerClient {
         self.network.links.with_link(self.target_id, access)
     }
 
-    /// Logs that the peer does not answer, unless that is known.
+    /// Logs that the peer does not answer, unless that is known. openraft would report every attempt.
     pub(super) fn note_failure(&self, error: &anyhow::Error) {
-        self.network.reachability.note_failure(self.target_id, error);
+        if !self.with_link(|link| replace(&mut link.is_unreachable, true)) {
+            tracing::warn!(target: LOG_TARGET, "node {} does not answer: {error:#}", self.target_id);
+        }
     }
 
     /// Logs the failure of a request, and abandons the connections to the peer.
@@ -124,13 +129,11 @@ impl PeerClient {
         let (status, identity) = peer_messages::read_response_header(&mut input)?;
         let peer_reply = PeerReply { identity, status };
         self.network.identities.set_last_reply(self.target_id, peer_reply);
-        match status {
-            PeerStatus::Accepted => {
-                self.network.reachability.note_response(self.target_id);
-                Ok(input)
-            }
-            _ => bail!("{}", peer_reply.error_reason(self.target_id)),
+        ensure!(status == PeerStatus::Accepted, "{}", peer_reply.error_reason(self.target_id));
+        if self.with_link(|link| replace(&mut link.is_unreachable, false)) {
+            tracing::info!(target: LOG_TARGET, "node {} answers again", self.target_id);
         }
+        Ok(input)
     }
 
     /// Sends one request and returns the response, for which it waits up to `time_limit` without data. The connection is kept only without an error.

@@ -31,7 +31,6 @@ use super::identity_check::PeerIdentities;
 use super::link_progress::{self, PeerLinks, SentEntries};
 use super::peer_client::PeerClient;
 use super::peer_connection::RESPONSE_TIMEOUT;
-use super::reachability_log::PeerReachability;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::{AppendResponse, SnapshotStep};
@@ -54,7 +53,6 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) struct PeerNetwork {
     pub(super) identities: PeerIdentities,
     pub(super) links: PeerLinks,
-    pub(super) reachability: PeerReachability,
     pub(super) pool: ConnectionPool,
     heartbeat_interval: Duration,
 }
@@ -65,8 +63,7 @@ impl PeerNetwork {
         links: PeerLinks,
         heartbeat_interval: Duration,
     ) -> Self {
-        let (reachability, pool) = (PeerReachability::default(), ConnectionPool::default());
-        Self { identities, links, reachability, pool, heartbeat_interval }
+        Self { identities, links, pool: ConnectionPool::default(), heartbeat_interval }
     }
 }
 
@@ -305,8 +302,12 @@ struct AppendStream<'s, S> {
 
 /// The reason for a new connection.
 #[derive(Debug, thiserror::Error)]
-#[error("it responds to heartbeats, but entries do not reach it")]
-struct EntriesOverdue;
+enum Reconnect {
+    #[error("it responds to heartbeats, but entries do not reach it")]
+    EntriesOverdue,
+    #[error("the log was purged")]
+    LogPurged,
+}
 
 struct InFlight {
     correlation_id: i32,
@@ -350,6 +351,7 @@ impl InFlight {
 
 impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStream<'s, S> {
     fn new(client: &'s mut PeerClient, requests: S) -> Self {
+        client.with_link(|link| link.is_log_purged = false);
         let in_flight = VecDeque::new();
         Self { client, requests, has_more_requests: true, in_flight, progress_timer: None }
     }
@@ -366,14 +368,16 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
             loop {
                 timer.tick().await;
                 if links.with_link(target, |link| link.take_reconnect()) {
-                    return;
+                    return Reconnect::EntriesOverdue;
+                } else if links.with_link(target, |link| link.is_log_purged) {
+                    return Reconnect::LogPurged;
                 }
             }
         };
         let result = tokio::select! {
             biased;
             result = self.next_response() => result,
-            () = stall => Err(EntriesOverdue.into()),
+            reason = stall => Err(reason.into()),
         };
         self.progress_timer = Some(timer);
         result
@@ -385,7 +389,7 @@ impl<'s, S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin> AppendStrea
         let is_dead = cause.and_then(Errno::from_io_error) == Some(Errno::TIMEDOUT);
         if is_dead {
             self.client.with_link(|link| link.note_dead_connection());
-        } else if !error.is::<EntriesOverdue>() {
+        } else if !error.is::<Reconnect>() {
             return self.client.unreachable_error(error);
         }
         // The heartbeats tell whether the peer answers.
@@ -580,7 +584,7 @@ mod tests {
         }
         let mut stream = AppendStream::new(&mut client, futures::stream::empty());
         stream.send_request(&empty_request()).await.unwrap();
-        stream.close(&EntriesOverdue.into());
+        stream.close(&Reconnect::EntriesOverdue.into());
 
         let mut stream = AppendStream::new(&mut client, futures::stream::iter([empty_request()]));
         let peer = async {
