@@ -6,8 +6,9 @@
 //! | check | what holds |
 //! |---|---|
 //! | `writes` | With a working majority, a write succeeds within [`Group::time_limit`]. |
-//! | `catch-up` | A voter that its leader reaches gets the log, also on a thin link. |
+//! | `catch-up` | A voter that its leader reaches gets the log, and advances steadily, also on a thin link. |
 //! | `fencing` | No broker is fenced while all brokers reach a working majority. |
+//! | `dead broker` | With a working majority, a broker that reaches no node is fenced within that time limit and a session. |
 //! | `calm` | A leader that belongs to a working majority, and that all brokers reach, stays. |
 //! | `elections` | While nothing changes, elections become rare. |
 //! | `false health` | The status is not healthy after writes have failed for 10 seconds. |
@@ -35,6 +36,9 @@ const LOSS_PERCENT_MAX: u32 = 5;
 const RESUME_TIME: (Duration, u32) = (Duration::from_secs(15), 20);
 /// A session, and the heartbeat before it.
 const SESSION_TIME: Duration = Duration::from_secs(11);
+/// A voter advances after a request, and after one that was on its way. A snapshot has the whole state.
+const REQUEST_MEGABYTES_MAX: u32 = 2;
+const SNAPSHOT_MEGABYTES_MAX: u32 = 4;
 /// While nothing changes there may be so many elections, and one more in each such time.
 const ELECTIONS_MAX: (usize, Duration) = (5, Duration::from_secs(30));
 /// The same time if links drop large packets. A leader cannot know whether another node would do better, so they try in turn.
@@ -72,8 +76,9 @@ impl Group {
 
 /// Writes, asks for the status and checks, for as long as it is polled.
 pub(super) async fn watch(cluster: &Cluster) {
+    let (goals, positions) = Default::default();
     let mut checks =
-        Checks { cluster, began_at: world::elapsed(), goals: BTreeMap::new(), judged_epoch: 0 };
+        Checks { cluster, began_at: world::elapsed(), goals, positions, judged_epoch: 0 };
     let check = async {
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -155,6 +160,8 @@ struct Checks<'a> {
     began_at: Duration,
     /// For each node, an offset that it has not reached, and since when the leader has it.
     goals: BTreeMap<Host, (Offset, Duration)>,
+    /// For each node, its end offset, and since when it has lacked later records.
+    positions: BTreeMap<Host, (Offset, Duration)>,
     /// The newest epoch whose end has been judged.
     judged_epoch: Epoch,
 }
@@ -165,6 +172,7 @@ impl Checks<'_> {
         self.check_writes(&majorities);
         self.check_catch_up();
         self.check_fencing(&majorities);
+        self.check_dead_brokers(&majorities);
         self.check_calm(&majorities);
         self.check_elections();
     }
@@ -198,15 +206,29 @@ impl Checks<'_> {
             let end = self.cluster.state(host).map_or(0, |state| state.image.end_offset());
             let new_goal = (leader_state.image.end_offset(), now);
             let (goal, since) = *self.goals.entry(host).or_insert(new_goal);
+            let position = self.positions.entry(host).or_insert((end, now));
+            if end != position.0 || end >= goal {
+                *position = (end, now);
+            }
+            let advanced_at = position.1;
             if end >= goal {
                 self.goals.insert(host, new_goal);
             } else if let Some(pair) = self.group(&[leader.host, host]) {
-                let lag = now - since.max(pair.since).max(leader.since);
-                if lag > pair.time_limit(self.cluster.observed().burst_megabytes) {
+                let all_megabytes = self.cluster.observed().burst_megabytes;
+                let may_need_snapshot =
+                    leader_state.latest_snapshot().is_some_and(|it| it.end_offset > end);
+                let step_megabytes =
+                    REQUEST_MEGABYTES_MAX + u32::from(may_need_snapshot) * SNAPSHOT_MEGABYTES_MAX;
+                let time_since = |time: Duration| now - time.max(pair.since).max(leader.since);
+                let (lag, standstill) = (time_since(since), time_since(advanced_at));
+                if lag > pair.time_limit(all_megabytes) {
                     world::fail(
                         "catch-up",
                         format_args!("{host} lacks offset {goal} for {lag:.1?}"),
                     );
+                } else if standstill > pair.time_limit(all_megabytes.min(step_megabytes)) {
+                    let text = format!("{host} stays at offset {end} for {standstill:.1?}");
+                    world::fail("catch-up", text);
                 }
             }
         }
@@ -223,6 +245,27 @@ impl Checks<'_> {
                     "fencing",
                     format_args!("{broker} is fenced, and reaches nodes {ids:?}"),
                 );
+            }
+        }
+    }
+
+    fn check_dead_brokers(&self, majorities: &[Group]) {
+        let (observed, faults) = (self.cluster.observed(), self.cluster.faults.borrow());
+        for broker in &observed.unfenced_brokers {
+            let cut_since =
+                self.cluster.hosts().into_iter().try_fold(Duration::ZERO, |since, node| {
+                    let is_cut = world::with(|it| it.network.link(*broker, node).is_cut);
+                    is_cut.then(|| since.max(faults.link_changed_at[broker.0][node.0]))
+                });
+            let Some(cut_since) = cut_since else { continue };
+            for group in majorities {
+                let time = world::elapsed() - cut_since.max(group.since);
+                if time > group.time_limit(observed.burst_megabytes) + SESSION_TIME {
+                    world::fail(
+                        "dead broker",
+                        format_args!("{broker} is not fenced for {time:.1?}"),
+                    );
+                }
             }
         }
     }

@@ -80,6 +80,8 @@ pub(super) enum Scope {
     Site(Role, Role),
     /// The links from the node to the first so many brokers.
     Brokers(Role, usize),
+    /// The links of the last broker to all nodes.
+    LastBroker,
     All,
 }
 
@@ -264,6 +266,7 @@ impl Cluster {
             Scope::Link(from, to) => (vec![host(from)], vec![host(to)]),
             Scope::Site(a, b) => (vec![host(a), host(b)], others(&[host(a), host(b)])),
             Scope::Brokers(role, count) => (vec![host(role)], Host::BROKERS[..count].to_vec()),
+            Scope::LastBroker => (Host::BROKERS[2..].to_vec(), (1..=9).map(Host).collect()),
             Scope::All => (nodes.clone(), nodes.clone()),
         };
         hosts.dedup();

@@ -16,6 +16,8 @@ use super::{availability, safety};
 
 /// A random schedule has so many episodes. The faults of one overlap, and there is a pause after them.
 const EPISODE_COUNT: usize = 4;
+/// A shorter fault ends before a voter that does not catch up, or a dead broker that is not fenced, fails a check.
+const LONG_FAULT_MS: u64 = 60_000;
 /// An operator can change the voters within this time after the last fault.
 const VOTER_CHANGE_TIME_MAX: Duration = Duration::from_secs(180);
 
@@ -83,6 +85,10 @@ impl Schedule {
             }
             now_ms += length_ms;
         }
+        for index in 0..faults.len() {
+            let number = faults.len();
+            faults.extend(companion_of(faults[index]).map(|it| TimedFault { number, ..it }));
+        }
         Self { seed, setup, faults }
     }
 
@@ -114,6 +120,21 @@ impl Schedule {
             world::fail("voters", "a change of the voters does not succeed after the last fault");
         }
     }
+}
+
+/// Some faults matter only together with something else: a thin link with large writes, and a leader that brokers cannot reach with
+/// a broker that dies meanwhile.
+fn companion_of(timed_fault: TimedFault) -> Option<TimedFault> {
+    let TimedFault { start_ms, end_ms, fault, .. } = timed_fault;
+    let (companion, delay_ms) = match (fault.kind, fault.scope) {
+        _ if end_ms - start_ms < LONG_FAULT_MS => return None,
+        (FaultKind::Thin { .. }, _) => {
+            (FaultKind::Burst { megabytes: 6 }.at(Scope::Node(Role::Leader)), 0)
+        }
+        (_, Scope::Brokers(_, 1..=2)) => (FaultKind::Cut.at(Scope::LastBroker), start_ms % 10_000),
+        _ => return None,
+    };
+    Some(TimedFault { start_ms: start_ms + delay_ms, fault: companion, ..timed_fault })
 }
 
 fn pick<T: Copy>(random: &mut SmallRng, values: &[T]) -> T {
