@@ -1,4 +1,4 @@
-# Builds the packages of a tag, starts each binary, and attaches them to a draft of its release.
+# Builds the packages of a tag, starts each binary, attaches them to a draft of its release, and publishes the image and the chart.
 name: release
 
 on:
@@ -47,3 +47,35 @@ jobs:
       - run: gh release create "$GITHUB_REF_NAME" packages/* --draft --verify-tag --repo "$GITHUB_REPOSITORY"
         env:
           GH_TOKEN: ${{ github.token }}
+
+  registry:
+    needs: publish
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: read
+      packages: write
+    steps:
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
+        with:
+          merge-multiple: true
+          path: packages
+      - name: Log in at the registry, whose names have no capital letters
+        run: |
+          echo "$TOKEN" | docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
+          echo "$TOKEN" | helm registry login ghcr.io --username "$GITHUB_ACTOR" --password-stdin
+          echo "OWNER=ghcr.io/${GITHUB_REPOSITORY_OWNER,,}" >>"$GITHUB_ENV"
+          echo "VERSION=${GITHUB_REF_NAME#v}" >>"$GITHUB_ENV"
+        env:
+          TOKEN: ${{ github.token }}
+      - name: Publish the image of each architecture, and one name for both
+        run: |
+          for arch in amd64 arm64; do
+            skopeo copy "oci-archive:packages/yakt_${VERSION}_$arch.oci.tar" "docker://$OWNER/yakt:$VERSION-$arch"
+          done
+          docker buildx imagetools create --tag "$OWNER/yakt:$VERSION" "$OWNER/yakt:$VERSION-amd64" "$OWNER/yakt:$VERSION-arm64"
+      - name: Publish the chart, with that image as its default
+        run: |
+          sed -i "s|^  repository: yakt\$|  repository: $OWNER/yakt|" packaging/helm/yakt/values.yaml
+          helm package packaging/helm/yakt
+          helm push "yakt-$VERSION.tgz" "oci://$OWNER/charts"
