@@ -125,7 +125,7 @@ impl Broker {
         let host = self.host;
         if response.diverging_epoch.epoch >= 0 {
             let end = response.diverging_epoch.end_offset;
-            return world::fail("records", format_args!("{host} is told to truncate to {end}"));
+            return world::fail("records", format_args!("{host} has to truncate its log to {end}"));
         }
         if response.snapshot_id.epoch >= 0 {
             (log.end_offset, log.last_epoch) =

@@ -16,8 +16,7 @@ use super::peer_connection::PeerConnection;
 use super::raft_network::PeerNetwork;
 use crate::environment::spawn;
 use crate::quorum::encoding::byte_reader::ByteReader;
-use crate::quorum::encoding::peer_messages;
-use crate::quorum::encoding::peer_messages::PeerStatus;
+use crate::quorum::encoding::peer_messages::{self, PeerStatus};
 use crate::quorum::log::quorum_state::HardState;
 use crate::quorum::openraft_types::{Member, TypeConfig};
 

@@ -44,16 +44,13 @@ impl ReplicationReceiver {
         snapshot_directory: PathBuf,
         divergence: Divergence,
     ) -> Self {
-        let append_lock = RwLock::default();
-        let incoming_snapshot = Mutex::default();
-        let transfer_count = AtomicU64::new(0);
         Self {
             raft,
             log,
-            append_lock,
+            append_lock: RwLock::default(),
             snapshot_directory,
-            incoming_snapshot,
-            transfer_count,
+            incoming_snapshot: Mutex::default(),
+            transfer_count: AtomicU64::new(0),
             divergence,
         }
     }

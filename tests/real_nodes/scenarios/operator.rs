@@ -162,7 +162,7 @@ impl Cluster {
         copy
     }
 
-    /// Sets up a node on another host, with its id and this disk. No other node is told.
+    /// Sets up a node on another host, with its id and this disk. The other nodes keep its old address.
     pub(super) fn clone_node(&self, from: Host, to: Host, directory: PathBuf) {
         world::note("OPERATOR", format_args!("sets up {from} on {}", to.name()));
         let (properties, adjust) = self.edit_node(from, |it| (it.properties.clone(), it.adjust));
