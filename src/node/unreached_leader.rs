@@ -5,6 +5,9 @@
 //!
 //! A broker that has lost the leader tries a random controller, and waits some ten seconds if that is the leader again. So the evidence
 //! can come after the broker is fenced. The leader then resigns only for most of the brokers.
+//!
+//! All brokers ask followers during an election, also one that dies a moment later. So those requests, too, count only for most of the
+//! brokers. Otherwise each new leader would resign for the broker that has died at its election.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,6 +35,8 @@ struct BrokerReach {
     /// The followers that it has asked since its last progress, and the time since it first did.
     asked_voters: Vec<BrokerId>,
     search_ms: Millis,
+    /// Whether one of those requests came after the time in which the brokers find a new leader.
+    has_asked_after_election: bool,
 }
 
 /// What the leader remembers of one broker.
@@ -102,11 +107,21 @@ fn observe_brokers(
         let standstill_ms = ticks.ms_since(times.position.1);
         let idle_ms =
             if standstill_ms > silence_ms_max { standstill_ms.max(silence_ms) } else { silence_ms };
-        let asked_voters = searches.voters_asked_by(id, ticks.plus_ms(-idle_ms));
+        let idle_since = ticks.plus_ms(-idle_ms);
+        let asked_voters = searches.voters_asked_by(id, idle_since);
+        let settled_at = idle_since.max(elected_at.plus_ms(ARRIVAL_MS_MAX));
+        let has_asked_after_election = !searches.voters_asked_by(id, settled_at).is_empty();
         times.search_began_at =
             times.search_began_at.or(Some(ticks)).filter(|_| !asked_voters.is_empty());
         let search_ms = times.search_began_at.map_or(0, |time| ticks.ms_since(time));
-        BrokerReach { is_fenced, silence_ms, standstill_ms, asked_voters, search_ms }
+        BrokerReach {
+            is_fenced,
+            silence_ms,
+            standstill_ms,
+            asked_voters,
+            search_ms,
+            has_asked_after_election,
+        }
     };
     brokers.map(|broker| (broker.id, broker.fenced)).map(observe).collect()
 }
@@ -126,7 +141,7 @@ fn better_reached_voters(brokers: &[BrokerReach], silence_ms_max: Millis) -> Vec
     let may_be_dead = |broker: &BrokerReach| {
         !broker.is_fenced
             && broker.silence_ms > silence_ms_max / 2
-            && broker.asked_voters.is_empty()
+            && !broker.has_asked_after_election
     };
     let saves_a_session = stranded.iter().any(|broker| !broker.is_fenced && is_silent(broker))
         && !brokers.iter().any(may_be_dead);
@@ -148,7 +163,15 @@ mod tests {
 
     fn broker(is_fenced: bool, silence_ms: Millis, search_ms: Millis) -> BrokerReach {
         let asked_voters = Vec::from_iter((search_ms > 0).then_some(BrokerId(2)));
-        BrokerReach { is_fenced, silence_ms, standstill_ms: 0, asked_voters, search_ms }
+        let has_asked_after_election = search_ms > 0;
+        BrokerReach {
+            is_fenced,
+            silence_ms,
+            standstill_ms: 0,
+            asked_voters,
+            search_ms,
+            has_asked_after_election,
+        }
     }
 
     fn resigns(brokers: &[BrokerReach]) -> bool {
@@ -163,6 +186,14 @@ mod tests {
         assert!(!resigns(&[broker(false, 8_000, 1_000), served.clone()]), "it may still arrive");
         assert!(!resigns(&[broker(false, 8_000, 0)]), "there is no evidence");
         assert!(!resigns(&[stranded, broker(false, 3_000, 0), served]));
+    }
+
+    #[test]
+    fn requests_during_an_election_count_only_for_most_brokers() {
+        let served = broker(false, 100, 0);
+        let silent = BrokerReach { has_asked_after_election: false, ..broker(false, 4_501, 4_400) };
+        assert!(!resigns(&[silent.clone(), served.clone(), served.clone()]));
+        assert!(resigns(&[silent.clone(), silent, served]));
     }
 
     #[test]

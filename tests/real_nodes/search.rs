@@ -71,6 +71,17 @@ fn random_schedules_violate_no_check() {
     assert_eq!(failed_seeds, [0; 0], "these seeds fail");
 }
 
+/// In these schedules a broker dies during an election, and each new leader has resigned because of it.
+#[test]
+fn schedules_that_have_found_faults_violate_no_check() {
+    for (seed, numbers) in [(2167, &[0, 2, 6, 7, 8][..]), (2349, &[2, 4, 5, 14])] {
+        let mut schedule = Schedule::random(seed);
+        schedule.faults.retain(|fault| numbers.contains(&fault.number));
+        let outcome = schedule.run();
+        assert!(outcome.result.is_ok(), "seed {seed}:\n{}", outcome.timeline);
+    }
+}
+
 fn report(
     mut schedule: Schedule,
     mut outcome: Outcome<()>,
