@@ -279,6 +279,7 @@ impl HealthMonitor {
         let awaits_heartbeats = health.problem("unconfirmed_brokers").is_some()
             && (!quorum.active || state.leading_ms(quorum.epoch, now) < HEARTBEAT_WAIT_MS_MAX);
         awaits_heartbeats
+            || !health.is_complete && health.has_unconfirmed_controllers()
             || state.unreported_since.values().any(|it| now.ms_since(*it) < REPORT_WAIT_MS_MAX)
     }
 
@@ -372,6 +373,7 @@ impl HealthMonitor {
             (latest_health.leader, latest_health.epoch)
                 == (published_state.quorum.leader, published_state.quorum.epoch)
                 && ticks.ms_since(latest_health.received_at) <= AGE_MS_MAX
+                && (latest_health.health.is_complete || !published_state.quorum.active)
         });
         valid_health.map(|latest_report| latest_report.health.clone())
     }
@@ -489,6 +491,7 @@ impl HealthMonitor {
                 );
             }
         }
+        health.require_leaders_view();
         self.with_policy_problems(health)
     }
 

@@ -170,8 +170,19 @@ impl ClusterHealth {
 
     /// Adds the problem that this node cannot reach the leader.
     pub fn add_unreachable_leader(&mut self) {
+        self.problems.retain(|problem| problem.name != "unconfirmed_controllers");
         let problem = HealthProblem::new("unreachable_leader", 1, []);
         self.problems.splice(0..0, problem);
+    }
+
+    /// Only an active leader knows whether writes succeed. If another voter has found no problem, the state is unknown.
+    pub(crate) fn require_leaders_view(&mut self) {
+        if !self.is_complete && self.node_id >= 0 && self.problems.is_empty() {
+            let summary =
+                "The state of the controllers is unknown: no active leader has reported it";
+            let problem = HealthProblem::new("unconfirmed_controllers", 1, []);
+            self.problems.extend(problem.map(|it| HealthProblem { summary: summary.into(), ..it }));
+        }
     }
 
     /// Names failed log directories by these paths.

@@ -44,6 +44,8 @@ const ELECTIONS_MAX: (usize, Duration) = (5, Duration::from_secs(30));
 /// The same time if links drop large packets. A leader cannot know whether another node would do better, so they try in turn.
 const ELECTION_TIME_WITHOUT_LARGE_PACKETS: Duration = Duration::from_secs(5);
 const FALSE_HEALTH_TIME: Duration = Duration::from_secs(10);
+/// A write succeeds within this time after a healthy status.
+const NEXT_WRITE_TIME: Duration = Duration::from_secs(4);
 const FALSE_ALARM_TIME: Duration = Duration::from_secs(90);
 /// These problems count what has happened in the last minutes.
 const PROBLEMS_OF_THE_PAST: [&str; 2] = ["frequent_elections", "flapping_brokers"];
@@ -113,9 +115,14 @@ async fn check_false_health(cluster: &Cluster) {
             let last_write_at = cluster.observed().last_write.1;
             let gap = asked_at.saturating_sub(last_write_at.max(began_at));
             if health.is_some_and(|health| health.problems.is_empty()) && gap > FALSE_HEALTH_TIME {
-                // The status can notice the end of an outage before the next write does.
-                sleep(STATUS_INTERVAL * 2).await;
-                if cluster.observed().last_write.1 == last_write_at {
+                // The status can notice the end of an outage before the next write does. If an election has just ended it, the
+                // next fault can come before that write.
+                let elected_at = cluster.observed().leaders.values().last().map(|it| it.since);
+                let elected_at = elected_at.filter(|it| *it + NEXT_WRITE_TIME > asked_at);
+                sleep(NEXT_WRITE_TIME).await;
+                let is_interrupted =
+                    elected_at.is_some_and(|it| cluster.faults.borrow().changed_at() > it);
+                if cluster.observed().last_write.1 == last_write_at && !is_interrupted {
                     let text = format!("{node} says healthy after {gap:.1?} without a write");
                     world::fail("false health", text);
                 }
@@ -299,9 +306,7 @@ impl Checks<'_> {
     }
 
     fn check_elections(&self) {
-        let faults = self.cluster.faults.borrow();
-        let changes = faults.host_changed_at.iter().chain(faults.link_changed_at.as_flattened());
-        let since = changes.copied().fold(self.began_at, Duration::max);
+        let since = self.cluster.faults.borrow().changed_at().max(self.began_at);
         let count = self.cluster.observed().epochs.values().filter(|time| **time > since).count();
         let time = world::elapsed() - since;
         let are_packets_dropped = world::with(|it| {

@@ -159,6 +159,12 @@ impl ActiveFaults {
         self.faults.values().any(|fault| is_wanted(fault.kind) && fault.hosts.contains(&host))
     }
 
+    /// When any host or link has last changed.
+    pub(super) fn changed_at(&self) -> Duration {
+        let changes = self.host_changed_at.iter().chain(self.link_changed_at.as_flattened());
+        changes.copied().max().unwrap_or_default()
+    }
+
     /// Whether a node that has started at this time could resolve the names of all voters before its look-ups went wrong.
     pub(super) fn has_resolved_names(&self, host: Host, started_at: Duration) -> bool {
         let ready_at = started_at + Duration::from_secs(5);

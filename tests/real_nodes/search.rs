@@ -71,10 +71,19 @@ fn random_schedules_violate_no_check() {
     assert_eq!(failed_seeds, [0; 0], "these seeds fail");
 }
 
-/// In these schedules a broker dies during an election, and each new leader has resigned because of it.
 #[test]
 fn schedules_that_have_found_faults_violate_no_check() {
-    for (seed, numbers) in [(2167, &[0, 2, 6, 7, 8][..]), (2349, &[2, 4, 5, 14])] {
+    let schedules: &[(u64, &[usize])] = &[
+        // A broker dies during an election. No new leader may resign because of it.
+        (2167, &[0, 2, 6, 7, 8]),
+        (2349, &[2, 4, 5, 14]),
+        // A follower gets no health from its leader, and must not answer that the cluster is healthy.
+        (1019, &[6, 7, 9, 11, 12, 13]),
+        // A leader fails between its election and the first write.
+        (2493, &[0, 1, 3, 4]),
+        (3364, &[1, 2, 7, 10]),
+    ];
+    for &(seed, numbers) in schedules {
         let mut schedule = Schedule::random(seed);
         schedule.faults.retain(|fault| numbers.contains(&fault.number));
         let outcome = schedule.run();
