@@ -27,8 +27,9 @@ pub(super) fn admit_broker(args: &LetGoArgs) -> anyhow::Result<()> {
 
 fn format_plan(plan: &AdmissionPlan, file: &str) -> String {
     let broker = plan.disks.owner.node_id.0;
-    let start_hint =
-        "Start it now; if the leader changes before it registers, run this command again.";
+    // A broker with controller.quorum.bootstrap.servers knows no voters after it has truncated their record, until it restarts.
+    let start_hint = "Start it now; if the leader changes before it registers, run this command again. If it exits after a \
+                      minute because it cannot register, start it once more.";
     if plan.strays.is_empty() {
         return format!("Broker {broker} loses no replicas, and may register. {start_hint}");
     }
