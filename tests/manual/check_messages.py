@@ -1,5 +1,5 @@
-"""Whether docs/troubleshoot.md has a row for each warning and error of the log, and names only messages that exist; and
-whether docs/monitor.md has one for each alert."""
+"""Whether docs/reference/messages.md has a row for each warning and error of the log and for each problem, and names only
+messages that exist; and whether the index in docs/troubleshoot.md names each problem and each alert, and no others."""
 
 import re
 import sys
@@ -8,7 +8,10 @@ from pathlib import Path
 import source_messages
 
 REPOSITORY = Path(__file__).parents[2]
-PAGE = REPOSITORY / "docs" / "troubleshoot.md"
+PAGE = REPOSITORY / "docs" / "reference" / "messages.md"
+INDEX = REPOSITORY / "docs" / "troubleshoot.md"
+# The index explains this alert above its tables, because it stands for many problems.
+GENERAL_ALERT = "KafkaClusterHasProblem"
 
 
 def rows() -> list[str]:
@@ -25,10 +28,25 @@ def rows() -> list[str]:
     return found
 
 
-def alerts_without_row() -> list[str]:
-    page = (REPOSITORY / "docs" / "monitor.md").read_text()
-    rules = (REPOSITORY / "packaging" / "alerts.yml").read_text()
-    return [it for it in re.findall(r"- alert: (\w+)", rules) if f"| `{it}` |" not in page]
+def alerts() -> set[str]:
+    return set(re.findall(r"- alert: (\w+)", (REPOSITORY / "packaging" / "alerts.yml").read_text()))
+
+
+def problems() -> set[str]:
+    source = (REPOSITORY / "src" / "rules" / "health" / "problem_kinds.rs").read_text()
+    return set(re.findall(r'problem_kind\(\s*"(\w+)"', source))
+
+
+def names_in_column(text: str, column: int) -> set[str]:
+    """The names between backticks in one column of all tables, counted from 1."""
+    cells = [line.split("|")[column] for line in text.splitlines() if line.startswith("|")]
+    return {name for cell in cells for name in re.findall(r"`(\w+)`", cell)}
+
+
+def differences(page: Path, listed: set[str], existing: set[str]) -> list[str]:
+    name = page.relative_to(REPOSITORY)
+    missing = [f"{name}: {it} has no row" for it in sorted(existing - listed)]
+    return missing + [f"{name}: {it} is neither a problem nor an alert" for it in sorted(listed - existing)]
 
 
 def has(text: str, row: str) -> bool:
@@ -45,7 +63,8 @@ def main() -> None:
         f"src/{file}: {text}: it has no row" for text, file in logged.items() if not any(has(text, it) for it in listed)
     ]
     failures += [f"{row}: src has no such message" for row in listed if not has(known, row)]
-    failures += [f"packaging/alerts.yml: {it} has no row in docs/monitor.md" for it in alerts_without_row()]
+    failures += differences(PAGE, names_in_column(PAGE.read_text().split("\n## Problems\n")[1], 1), problems())
+    failures += differences(INDEX, names_in_column(INDEX.read_text(), 2), (problems() | alerts()) - {GENERAL_ALERT})
     for it in failures:
         print(it)
     print(f"{len(logged) + len(listed) - len(failures)} passed, {len(failures)} failed")
