@@ -2,27 +2,49 @@
 
 A mark is a comment in the line above a block:
 
-    <!-- run: c1 -->                    runs the commands on the host c1, and compares what they print
-    <!-- start: c1 c2 -->               the same for a server: it keeps running, and has to print the shown lines
-    <!-- file: c1 c2 PATH -->           writes the block to this file; append: adds it
+    <!-- run: c1 c2 -->                 runs each command on c1 and then on c2, and compares what it prints
     <!-- run: c1 status 1 -->           the same for commands that end with another status than 0; 0,1 allows both
-    <!-- not run: REASON -->            the block cannot be tested
+    <!-- run in turn: c1 c2 -->         runs the whole block on c1, and then on c2
+    <!-- run together: c1 c2 -->        runs each command on all these hosts at the same time
+    <!-- start: c1 c2 -->               starts a server: it keeps running, and has to print the shown lines
+    <!-- file: c1 c2 PATH -->           writes the block to this file; append: adds it
+    <!-- run by: SUITE -->              another suite runs the block: a name in scripts/suites or compat/cases, or a path
+    <!-- example -->                    the block shows a form or a file, and belongs to no procedure
+    <!-- not run: REASON -->            no test runs the block; its section must say "not tested" or "not run"
 
 A mark without a block of its own does something that the page describes in words:
 
-    <!-- then: c1: COMMAND -->          runs a command of the shell, again until it succeeds
+    <!-- then: c1 c2: COMMAND -->       runs a command of the shell on each host, again until it succeeds
     <!-- run printed: c1: WORD -->      runs the command that begins with WORD in the output of the host's first server
     <!-- start printed: c1: WORD -->    the same for a server
-    <!-- stop: c1 -->                   stops the servers of the host, the last one first
+    <!-- stop: c1 -->                   stops the servers and the services of the host, the last one first
+    <!-- write records: b1 orders -->   writes numbered records with acks=all; it creates a topic that does not exist
+    <!-- count records: b1 orders -->   fails unless the topic has all records that were written to it
+
+The last two connect to port 9092 of that host and of the hosts b1, b2, ... If that port has TLS, they log in with the host's
+admin.properties (in /root, /etc/kafka or /etc/yakt). Another file of client settings and an address can follow the topic.
+
+A page begins with new hosts, unless it continues another page:
+
+    <!-- continues: install.md -->      the blocks of this page run on the hosts that install.md leaves
+    <!-- continued from here -->        pages that continue this page begin here, and not at its end
+
+Pages that continue the same page do not see each other's changes. In the output, … stands for any text or any lines.
+Commands run in /root. All hosts share their variables, and the folder $SHARED. They have `sudo`, `systemctl` and `journalctl`
+for the services yakt and kafka, `ssh` and `scp`; stand_ins.py says what these imitate.
 """
 
 import re
 from dataclasses import dataclass, field
 from pathlib import Path
 
-MARK = re.compile(r"^\s*<!-- (run|start|file|append|not run|then|stop|run printed|start printed): (.*) -->$")
+RUN = ("run", "run in turn", "run together")
 PRINTED = ("run printed", "start printed")
-WITHOUT_BLOCK = ("then", "stop", *PRINTED)
+RECORDS = ("write records", "count records")
+NOT_RUN_HERE = ("not run", "run by", "example")
+WITHOUT_BLOCK = ("then", "stop", "continues", "continued from here", *PRINTED, *RECORDS)
+KINDS = (*RUN, "start", "file", "append", *NOT_RUN_HERE, *WITHOUT_BLOCK)
+MARK = re.compile(rf"^\s*<!-- ({'|'.join(KINDS)})(?:: (.*))? -->$")
 HOST = re.compile(r"[a-z]+[0-9]+")
 
 
@@ -65,9 +87,17 @@ class Block:
             elif commands:
                 commands[-1].output.append(line)
             if continues or line.startswith("$ "):
-                is_loop = commands[-1].text.startswith("for ") and not line.startswith("done")
-                continues = is_loop or line.endswith(("\\", "|"))
+                continues = is_unfinished(commands[-1].text)
         return commands
+
+
+def is_unfinished(command: str) -> bool:
+    """Whether the next line belongs to this command too."""
+    lines = command.splitlines()
+    if here_document := re.search(r"<<'?([A-Z]+)", command):
+        return lines[-1] != here_document.group(1)
+    is_loop = command.startswith(("for ", "while ", "until ")) and not re.search(r"^ {0,2}done|; done", lines[-1])
+    return is_loop or command.endswith(("\\", "|", "&&"))
 
 
 def read(page: Path) -> list[Block]:
@@ -79,7 +109,7 @@ def read(page: Path) -> list[Block]:
     while number < len(lines):
         line = lines[number]
         if found := MARK.match(line):
-            kind, rest = found.groups()
+            kind, rest = found.groups("")
             if kind in WITHOUT_BLOCK:
                 blocks.append(block(page, number + 1, kind, rest, []))
             else:
@@ -122,11 +152,13 @@ def dedented(lines: list[str]) -> list[str]:
 
 
 def block(page: Path, line: int, kind: str, rest: str, text: list[str]) -> Block:
-    if kind == "not run":
+    if kind in (*NOT_RUN_HERE, "continues"):
         return Block(page, line, kind, [], rest, text)
     if kind in ("then", *PRINTED):
-        host, command = rest.split(": ", 1)
-        return Block(page, line, kind, [host], command, text)
+        names, _, command = rest.partition(": ")
+        return Block(page, line, kind, names.split(), command, text)
     words = rest.split()
+    if kind in RECORDS:
+        return Block(page, line, kind, words[:1], " ".join(words[1:]), text)
     hosts = [it for it in words if HOST.fullmatch(it)]
     return Block(page, line, kind, hosts, " ".join(words[len(hosts) :]), text)

@@ -6,16 +6,20 @@ kept apart and goes with the host.
 
 import contextlib
 import os
+import re
+import signal
 import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
 
+from stand_ins import Service
+
 from harness.process import Process
 
 NETWORK = "10.33.0"
 OWN_DIRECTORIES = ("etc", "home", "root")
-TIMEOUT_SECONDS = 60
+TIMEOUT_SECONDS = 120
 
 # What the last command of a block leaves in the environment is there for the next, on each host. The file is replaced
 # at once, because a server that has just been started may be reading it.
@@ -24,7 +28,7 @@ set -a; . {session}
 cd /root
 {command}
 status=$?
-export -p | grep -vE ' (PWD|OLDPWD|SHLVL|_)=' >{session}.new && mv {session}.new {session}
+export -p | grep -vE ' (PWD|OLDPWD|SHLVL|_)=' >{session}.$$ && mv {session}.$$ {session}
 exit $status
 """
 
@@ -51,7 +55,7 @@ class Network:
 
     def close(self) -> None:
         for host in self.hosts.values():
-            host.stop()
+            host.kill()
             run("ip", "link", "del", host.device)
             host.anchor.kill()
             host.anchor.wait()
@@ -87,8 +91,14 @@ class Host:
             "ip link set eth0 up",
             f"hostname {name}",
             *mounts,
+            # The users of the services are other names of root.
+            "sed -i '/^yakt:/d; /^kafka:/d' /etc/passwd /etc/group",
+            "printf '%s:x:0:0::/root:/bin/sh\\n' yakt kafka >>/etc/passwd",
+            "printf '%s:x:0:\\n' yakt kafka >>/etc/group",
         ]
         self.plain(" && ".join(setup))
+        (network.folder / f"{name}.pid").write_text(str(self.anchor.pid))
+        self.services = {unit: Service(network.folder, name, unit) for unit in ("kafka", "yakt")}
 
     def is_apart(self) -> bool:
         own, its = (os.readlink(f"/proc/{pid}/ns/uts") for pid in ("self", self.anchor.pid))
@@ -122,6 +132,8 @@ class Host:
         words = self.inside(f"set -a; . {self.network.session}; set +a; cd /root; exec {command}")
         self.servers.append(Process(command, words, log))
         self.servers[-1].start(wait=False)
+        if found := re.match(r"(?:sudo (?:-u \w+ )?)?(yakt(?= run )|kafka(?=-server-start))", command):
+            self.services[found.group(1)].adopt(self.servers[-1].popen().pid, command, log)
         return self.servers[-1]
 
     def stop(self) -> None:
@@ -131,6 +143,15 @@ class Host:
                 server.popen().wait(20)
             server.ensure_stopped()
         self.servers.clear()
+        for service in self.services.values():
+            service.stop()
+
+    def kill(self) -> None:
+        """Ends everything at once. A broker without controllers would take minutes for its controlled shutdown."""
+        for service in self.services.values():
+            service.stop(signal.SIGKILL)
+        for server in self.servers:
+            server.ensure_stopped()
 
 
 def wait_until(what: str, condition: Callable[[], bool], seconds: float = TIMEOUT_SECONDS) -> None:
@@ -138,4 +159,4 @@ def wait_until(what: str, condition: Callable[[], bool], seconds: float = TIMEOU
     while not condition():
         if time.monotonic() > deadline:
             raise TimeoutError(f"in {seconds:.0f} s it did not come true that {what}")
-        time.sleep(0.1)
+        time.sleep(0.2)

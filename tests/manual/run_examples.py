@@ -2,26 +2,25 @@
 
 import argparse
 import re
+import shutil
 import stat
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import blocks
+import pages
+import stand_ins
 from hosts import Host, Network, wait_until
 
 from harness.process import Process
 
-REPOSITORY = Path(__file__).parents[2]
-MANUAL = REPOSITORY / "docs"
-# Pages that continue on the hosts of the page before.
-PAGES: list[tuple[str, ...]] = [
-    ("install.md", "monitor.md", "recover.md", "history.md", "operate.md"),
-    ("secure-cluster.md",),
-    ("migrate.md",),
-    ("README.md", "policy.md"),
-]
+HERE = Path(__file__).resolve().parent
+REPOSITORY = HERE.parents[1]
+RECORDS_PER_WRITE = 300
+NEEDS_JAVA = re.compile(r"kafka-[a-z-]+\.sh|systemctl .*kafka")
 
 TOOLS = {
     "kafka-acls": "org.apache.kafka.tools.AclCommand",
@@ -29,8 +28,15 @@ TOOLS = {
     "kafka-configs": "org.apache.kafka.tools.ConfigCommand",
     "kafka-console-consumer": "org.apache.kafka.tools.consumer.ConsoleConsumer",
     "kafka-console-producer": "org.apache.kafka.tools.ConsoleProducer",
+    "kafka-consumer-groups": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
+    "kafka-delegation-tokens": "org.apache.kafka.tools.DelegationTokenCommand",
+    "kafka-delete-records": "org.apache.kafka.tools.DeleteRecordsCommand",
     "kafka-features": "org.apache.kafka.tools.FeatureCommand",
+    "kafka-get-offsets": "org.apache.kafka.tools.GetOffsetShell",
+    "kafka-leader-election": "org.apache.kafka.tools.LeaderElectionCommand",
+    "kafka-log-dirs": "org.apache.kafka.tools.LogDirsCommand",
     "kafka-metadata-quorum": "org.apache.kafka.tools.MetadataQuorumCommand",
+    "kafka-reassign-partitions": "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
     "kafka-server-start": "-Xmx256m kafka.Kafka",
     "kafka-storage": "kafka.tools.StorageTool",
     "kafka-topics": "org.apache.kafka.tools.TopicCommand",
@@ -93,15 +99,18 @@ def is_printed(shown: list[str], server: Process) -> bool:
 
 
 class Examples:
-    """The examples of pages that belong together."""
+    """Blocks that run on the same hosts."""
 
-    def __init__(self, folder: Path, pages: list[Path], verbose: bool):
-        self.blocks = [block for page in pages for block in blocks.read(page)]
+    def __init__(self, folder: Path, steps: list[blocks.Block], verbose: bool):
+        self.blocks = steps
         self.verbose = verbose
         self.failures: list[str] = []
         # For each page: the first line of an output, how many lines it has, and what is right.
-        self.corrections: dict[Path, list[tuple[int, int, list[str]]]] = {}
+        self.corrections: dict[Path, dict[int, tuple[int, list[str]]]] = {}
         self.passed = 0
+        # For each topic, how many records were acknowledged.
+        self.written: dict[str, int] = {}
+        shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)
         names = sorted({host for block in self.blocks for host in block.hosts})
         self.network = Network(folder, names, f"{tools(folder)}:/usr/sbin:/usr/bin:/sbin:/bin")
@@ -114,7 +123,7 @@ class Examples:
                 begun = time.monotonic()
                 try:
                     self.do(block)
-                except (SystemExit, TimeoutError, subprocess.TimeoutExpired) as error:
+                except (SystemExit, TimeoutError, subprocess.SubprocessError) as error:
                     self.failures.append(f"{block.place}: {error}")
                     break
                 if self.verbose:
@@ -124,7 +133,8 @@ class Examples:
 
     def do(self, block: blocks.Block) -> None:
         hosts = [self.network.hosts[name] for name in block.hosts]
-        if ARGUMENTS.without_java and any(re.search(r"kafka-[a-z-]+\.sh", it) for it in [*block.text, block.argument]):
+        needs_java = block.kind in blocks.RECORDS or any(NEEDS_JAVA.search(it) for it in [*block.text, block.argument])
+        if ARGUMENTS.without_java and needs_java:
             return
         if block.kind in ("file", "append"):
             text = "\n".join(block.text)
@@ -134,13 +144,10 @@ class Examples:
                     f"cd /root && mkdir -p $(dirname {block.argument}) && cat {sign}{block.argument} <<'END'\n{text}\nEND"
                 )
         elif block.kind == "then":
-            done = []
-            try:
-                wait_until(
-                    block.argument, lambda: (done.append(hosts[0].shell(block.argument)) or done[-1].returncode) == 0
-                )
-            except TimeoutError as error:
-                raise SystemExit(f"{error}\n{done[-1].stdout}") from None
+            for host in hosts:
+                repeat_until_success(host, block.argument)
+        elif block.kind in blocks.RECORDS:
+            self.check_records(block, hosts[0])
         elif block.kind in blocks.PRINTED:
             self.run_printed(block, hosts[0])
         elif block.kind == "stop":
@@ -159,6 +166,31 @@ class Examples:
             for command in block.commands():
                 for host in hosts:
                     self.compare(block, command, host.shell(command.text))
+        elif block.kind == "run in turn":
+            for host in hosts:
+                for command in block.commands():
+                    self.compare(block, command, host.shell(command.text))
+        elif block.kind == "run together":
+            for command in block.commands():
+                with ThreadPoolExecutor(len(hosts)) as threads:
+                    for running in [threads.submit(host.shell, command.text) for host in hosts]:
+                        self.compare(block, command, running.result())
+
+    def check_records(self, block: blocks.Block, host: Host) -> None:
+        """Writes further records to a topic, or counts all that were written."""
+        topic, _, options = block.argument.partition(" ")
+        first = self.written.get(topic, 0)
+        if block.kind == "write records":
+            self.written[topic] = first + RECORDS_PER_WRITE
+            task = f"write {topic} {first} {self.written[topic]}"
+        elif first:
+            task = f"count {topic} 0 {first}"
+        else:
+            raise SystemExit(f"no records were written to {topic}")
+        done = host.shell(f"{REPOSITORY}/target/compat/venv/bin/python -B {HERE}/records.py {task} {options}")
+        if done.returncode:
+            raise SystemExit(done.stdout)
+        self.passed += 1
 
     def run_printed(self, block: blocks.Block, host: Host) -> None:
         """Runs a command exactly as the first server of the host has printed it."""
@@ -180,16 +212,24 @@ class Examples:
             self.passed += 1
         else:
             lines = [" " * block.margin + it if it else "" for it in printed]
-            self.corrections.setdefault(block.page, []).append((command.below, len(command.output), lines))
+            self.corrections.setdefault(block.page, {})[command.below] = (len(command.output), lines)
             shown = "\n".join(command.output)
             said = f"{block.place}: $ {command.text}\n-- shown:\n{shown}\n-- printed, status {done.returncode}:\n{done.stdout}"
             self.failures.append(said)
 
 
-def rewrite(page: Path, corrections: list[tuple[int, int, list[str]]]) -> None:
+def repeat_until_success(host: Host, command: str) -> None:
+    done = []
+    try:
+        wait_until(command, lambda: (done.append(host.shell(command)) or done[-1].returncode) == 0)
+    except TimeoutError as error:
+        raise SystemExit(f"{error}\n{done[-1].stdout}") from None
+
+
+def rewrite(page: Path, corrections: dict[int, tuple[int, list[str]]]) -> None:
     """Puts into the page what the commands printed."""
     lines = page.read_text().splitlines()
-    for begin, count, right in sorted(corrections, reverse=True):
+    for begin, (count, right) in sorted(corrections.items(), reverse=True):
         lines[begin : begin + count] = right
     page.write_text("\n".join(lines) + "\n")
 
@@ -207,25 +247,19 @@ def tools(folder: Path) -> Path:
     for name, main in TOOLS.items():
         # A broker says that it has started; tools print their output alone.
         level = "info" if name == "kafka-server-start" else "error"
-        file = place / f"{name}.sh"
-        file.write_text(
-            f"#!/bin/sh\nCLASSPATH='{target}/libs/*'; export CLASSPATH\nexport COMPAT_LOG_LEVEL={level}\nexec {java} {main} \"$@\"\n"
+        write_script(
+            place / f"{name}.sh",
+            f"export CLASSPATH='{target}/libs/*' COMPAT_LOG_LEVEL={level}\nexec {java} {main} \"$@\"",
         )
-        file.chmod(file.stat().st_mode | stat.S_IXUSR)
+    for name in stand_ins.COMMANDS:
+        write_script(place / name, f'exec {sys.executable} -BS {HERE}/stand_ins.py {folder} {name} "$@"')
+    write_script(place / "kafka-server-stop.sh", "exec systemctl stop kafka")
     return place
 
 
-def path_of(page: str) -> Path:
-    return REPOSITORY / page if page == "README.md" else MANUAL / page
-
-
-def unmarked() -> list[str]:
-    """Blocks of commands that nobody has decided about."""
-    pages = [page for page in sorted(MANUAL.glob("**/*.md")) if page.parent.name != "reference"]
-    found = [
-        block for page in [*pages, path_of("README.md")] for block in blocks.read(page) if block.kind == "unmarked"
-    ]
-    return [f"{block.place}: {block.text[0]}: a mark is missing (tests/manual/blocks.py)" for block in found]
+def write_script(file: Path, text: str) -> None:
+    file.write_text(f"#!/bin/sh\n{text}\n")
+    file.chmod(file.stat().st_mode | stat.S_IXUSR)
 
 
 def arguments() -> argparse.Namespace:
@@ -233,6 +267,7 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--yakt", type=Path, required=True)
     parser.add_argument("--folder", type=Path, required=True)
     parser.add_argument("--page", action="append", default=[])
+    parser.add_argument("--all-marks", action="store_true", help="with --page, checks the marks of all pages")
     parser.add_argument("--without-java", action="store_true")
     parser.add_argument("--rewrite", action="store_true")
     parser.add_argument("--verbose", action="store_true")
@@ -240,19 +275,20 @@ def arguments() -> argparse.Namespace:
 
 
 def main() -> None:
-    failures = unmarked()
+    runs = [it.split(",") for it in ARGUMENTS.page] or [[it] for it in pages.with_steps()]
+    checked = pages.names() if ARGUMENTS.all_marks or not ARGUMENTS.page else [it for run in runs for it in run]
+    failures = [it for name in checked for it in pages.wrong_marks(name)]
     passed = 0
-    for number, pages in enumerate(PAGES):
-        if ARGUMENTS.page and not set(ARGUMENTS.page) & set(pages):
-            continue
-        examples = Examples(
-            ARGUMENTS.folder.resolve() / str(number), [path_of(page) for page in pages], ARGUMENTS.verbose
-        )
+    for names in runs:
+        begun = time.monotonic()
+        folder = ARGUMENTS.folder.resolve() / names[-1].removesuffix(".md")
+        examples = Examples(folder, pages.steps(names), ARGUMENTS.verbose)
         examples.run()
+        print(f"{', '.join(names)}: {time.monotonic() - begun:.0f} s", flush=True)
         passed += examples.passed
         failures += examples.failures
-        if ARGUMENTS.rewrite:
-            for page, corrections in examples.corrections.items():
+        for page, corrections in examples.corrections.items():
+            if ARGUMENTS.rewrite and page.name in names:
                 rewrite(page, corrections)
     print("\n".join(failures))
     print(f"{passed} passed, {len(failures)} failed")
