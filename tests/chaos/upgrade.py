@@ -100,7 +100,7 @@ class Upgrade:
         self.check_writes()
 
     def start(self, node: clusters.ChaosNode) -> None:
-        """The next one is stopped when this one is ready, as docs/operate.md has it."""
+        """The next one is stopped when this one is ready, as docs/upgrade.md has it."""
         node.start()
         self.run.wait(WRITE_SECONDS, f"{node.id} is ready", node.is_ready)
 

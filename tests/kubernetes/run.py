@@ -105,7 +105,7 @@ def upgrade(release: Release) -> None:
     version = ARGUMENTS.image.partition(":")[2]
     release.run(f"tar xf old.tar && helm install kafka-controllers ./yakt -f values.yaml --set image.tag={version} --wait")
     voters = release.ask("/v1/quorum")["voters"]
-    release.follow("Upgrade with Helm", "operate.md")
+    release.follow("Upgrade with Helm", "upgrade.md")
     release.run(f"kubectl rollout status statefulset/{NAME} && helm test kafka-controllers")
     directories = [[voter["directory_id"] for voter in it] for it in (voters, release.ask("/v1/quorum")["voters"])]
     assert directories[0] == directories[1], directories

@@ -31,7 +31,8 @@ A page begins with new hosts, unless it continues another page:
 
 Pages that continue the same page do not see each other's changes. In the output, … stands for any text or any lines.
 Commands run in /root. All hosts share their variables, and the folder $SHARED. They have `sudo`, `systemctl` and `journalctl`
-for the services yakt and kafka, `ssh` and `scp`; stand_ins.py says what these imitate.
+for the services yakt and kafka, `ssh` and `scp`; stand_ins.py says what these imitate. In `--confirm CODE`, the runner puts
+the code that was printed last. A mark can call `prepare`, which has the longer preparations that no page shows.
 """
 
 import re

@@ -20,6 +20,8 @@ from harness.process import Process
 NETWORK = "10.33.0"
 OWN_DIRECTORIES = ("etc", "home", "root")
 TIMEOUT_SECONDS = 120
+# One command can restart all brokers.
+COMMAND_SECONDS = 300
 
 # What the last command of a block leaves in the environment is there for the next, on each host. The file is replaced
 # at once, because a server that has just been started may be reading it.
@@ -43,6 +45,8 @@ class Network:
     def __init__(self, folder: Path, names: list[str], path: str):
         self.folder = folder
         self.session = folder / "environment"
+        # What the last plan has printed after --confirm.
+        self.code = "CODE"
         # Every host sees this folder; the pages say "copy" where the examples use it.
         self.session.write_text(f"export PATH='{path}' SHARED='{folder}'\n")
         run("ip", "link", "add", "br0", "type", "bridge")
@@ -116,16 +120,20 @@ class Host:
 
     def shell(self, command: str) -> subprocess.CompletedProcess[str]:
         """Standard output and standard error together, as a terminal shows them."""
+        command = command.replace("--confirm CODE", f"--confirm {self.network.code}")
         words = self.inside(SHELL.format(session=self.network.session, command=command))
-        return subprocess.run(
+        done = subprocess.run(
             words,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=TIMEOUT_SECONDS,
+            timeout=COMMAND_SECONDS,
             check=False,
         )
+        if codes := re.findall(r"--confirm (\w\S*\w)", done.stdout):
+            self.network.code = codes[-1]
+        return done
 
     def start(self, command: str) -> Process:
         log = self.network.folder / f"{self.name}-{len(self.servers)}-{time.monotonic_ns()}.log"

@@ -244,6 +244,7 @@ def tools(folder: Path) -> Path:
     place = folder / "bin"
     place.mkdir()
     (place / "yakt").symlink_to(ARGUMENTS.yakt.resolve())
+    (place / "prepare").symlink_to(HERE / "prepare")
     for name, main in TOOLS.items():
         # A broker says that it has started; tools print their output alone.
         level = "info" if name == "kafka-server-start" else "error"
