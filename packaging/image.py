@@ -15,6 +15,7 @@ DATA = "var/lib/kafka/data"
 MOUNTED = "mnt/shared/config"
 SECRETS = "etc/kafka/secrets"
 OWN = "etc/kafka/docker/server.properties"
+COMMAND = ["run", "--mounted", f"/{MOUNTED}", "--otherwise", f"/{OWN}"]
 FILES = {
     "etc/passwd": f"root:x:0:0:root:/:\nappuser:x:{USER}:{USER}:appuser:/{DATA}:\n",
     "etc/group": f"root:x:0:\nappuser:x:{USER}:\n",
@@ -81,7 +82,7 @@ def make(path, program, libraries, notices, name, architecture, made_at, fast):
             "ExposedPorts": {"9093/tcp": {}, "5012/tcp": {}},
             "Env": ["PATH=/usr/bin"],
             "Entrypoint": ["/usr/bin/yakt"],
-            "Cmd": ["run", "--mounted", f"/{MOUNTED}", "--otherwise", f"/{OWN}"],
+            "Cmd": COMMAND,
             "Volumes": {f"/{DATA}": {}, f"/{MOUNTED}": {}, f"/{SECRETS}": {}},
             "WorkingDir": f"/{DATA}",
             "StopSignal": "SIGTERM",

@@ -52,6 +52,8 @@ class Network:
         run("ip", "link", "add", "br0", "type", "bridge")
         run("ip", "link", "set", "br0", "up")
         self.hosts = {name: Host(self, name, number) for number, name in enumerate(names, 1)}
+        for host in self.hosts.values():
+            host.knows_all()
 
     def names(self) -> str:
         known = "".join(f"{NETWORK}.{number} {name}\n" for number, name in enumerate(self.hosts, 1))
@@ -160,6 +162,14 @@ class Host:
             service.stop(signal.SIGKILL)
         for server in self.servers:
             server.ensure_stopped()
+
+
+def repeat_until_success(host: Host, command: str) -> None:
+    done = []
+    try:
+        wait_until(command, lambda: (done.append(host.shell(command)) or done[-1].returncode) == 0)
+    except TimeoutError as error:
+        raise SystemExit(f"{error}\n{done[-1].stdout}") from None
 
 
 def wait_until(what: str, condition: Callable[[], bool], seconds: float = TIMEOUT_SECONDS) -> None:

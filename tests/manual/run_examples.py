@@ -2,8 +2,6 @@
 
 import argparse
 import re
-import shutil
-import stat
 import subprocess
 import sys
 import time
@@ -12,35 +10,13 @@ from pathlib import Path
 
 import blocks
 import pages
-import stand_ins
-from hosts import Host, Network, wait_until
+from hosts import Host, Network, repeat_until_success, wait_until
+from programs import RECORDS, install_programs
 
 from harness.process import Process
 
-HERE = Path(__file__).resolve().parent
-REPOSITORY = HERE.parents[1]
 RECORDS_PER_WRITE = 300
 NEEDS_JAVA = re.compile(r"kafka-[a-z-]+\.sh|systemctl .*kafka")
-
-TOOLS = {
-    "kafka-acls": "org.apache.kafka.tools.AclCommand",
-    "kafka-cluster": "org.apache.kafka.tools.ClusterTool",
-    "kafka-configs": "org.apache.kafka.tools.ConfigCommand",
-    "kafka-console-consumer": "org.apache.kafka.tools.consumer.ConsoleConsumer",
-    "kafka-console-producer": "org.apache.kafka.tools.ConsoleProducer",
-    "kafka-consumer-groups": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
-    "kafka-delegation-tokens": "org.apache.kafka.tools.DelegationTokenCommand",
-    "kafka-delete-records": "org.apache.kafka.tools.DeleteRecordsCommand",
-    "kafka-features": "org.apache.kafka.tools.FeatureCommand",
-    "kafka-get-offsets": "org.apache.kafka.tools.GetOffsetShell",
-    "kafka-leader-election": "org.apache.kafka.tools.LeaderElectionCommand",
-    "kafka-log-dirs": "org.apache.kafka.tools.LogDirsCommand",
-    "kafka-metadata-quorum": "org.apache.kafka.tools.MetadataQuorumCommand",
-    "kafka-reassign-partitions": "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
-    "kafka-server-start": "-Xmx256m kafka.Kafka",
-    "kafka-storage": "kafka.tools.StorageTool",
-    "kafka-topics": "org.apache.kafka.tools.TopicCommand",
-}
 
 # Any number of lines, or of characters in a line.
 ELLIPSIS = "…"
@@ -110,12 +86,8 @@ class Examples:
         self.passed = 0
         # For each topic, how many records were acknowledged.
         self.written: dict[str, int] = {}
-        shutil.rmtree(folder, ignore_errors=True)
-        folder.mkdir(parents=True)
         names = sorted({host for block in self.blocks for host in block.hosts})
-        self.network = Network(folder, names, f"{tools(folder)}:/usr/sbin:/usr/bin:/sbin:/bin")
-        for host in self.network.hosts.values():
-            host.knows_all()
+        self.network = Network(folder, names, install_programs(folder, ARGUMENTS.yakt))
 
     def run(self) -> None:
         try:
@@ -187,7 +159,7 @@ class Examples:
             task = f"count {topic} 0 {first}"
         else:
             raise SystemExit(f"no records were written to {topic}")
-        done = host.shell(f"{REPOSITORY}/target/compat/venv/bin/python -B {HERE}/records.py {task} {options}")
+        done = host.shell(f"{RECORDS} {task} {options}")
         if done.returncode:
             raise SystemExit(done.stdout)
         self.passed += 1
@@ -218,49 +190,12 @@ class Examples:
             self.failures.append(said)
 
 
-def repeat_until_success(host: Host, command: str) -> None:
-    done = []
-    try:
-        wait_until(command, lambda: (done.append(host.shell(command)) or done[-1].returncode) == 0)
-    except TimeoutError as error:
-        raise SystemExit(f"{error}\n{done[-1].stdout}") from None
-
-
 def rewrite(page: Path, corrections: dict[int, tuple[int, list[str]]]) -> None:
     """Puts into the page what the commands printed."""
     lines = page.read_text().splitlines()
     for begin, (count, right) in sorted(corrections.items(), reverse=True):
         lines[begin : begin + count] = right
     page.write_text("\n".join(lines) + "\n")
-
-
-def tools(folder: Path) -> Path:
-    """A directory with `yakt` and Kafka's tools under the names that its releases give them."""
-    target = REPOSITORY / "target" / "compat"
-    java = (
-        f"java @{REPOSITORY}/compat/java.options -XX:SharedArchiveFile={target}/archive/kafka.jsa "
-        f"-Dlog4j2.configurationFile={REPOSITORY}/compat/log4j2.properties"
-    )
-    place = folder / "bin"
-    place.mkdir()
-    (place / "yakt").symlink_to(ARGUMENTS.yakt.resolve())
-    (place / "prepare").symlink_to(HERE / "prepare")
-    for name, main in TOOLS.items():
-        # A broker says that it has started; tools print their output alone.
-        level = "info" if name == "kafka-server-start" else "error"
-        write_script(
-            place / f"{name}.sh",
-            f"export CLASSPATH='{target}/libs/*' COMPAT_LOG_LEVEL={level}\nexec {java} {main} \"$@\"",
-        )
-    for name in stand_ins.COMMANDS:
-        write_script(place / name, f'exec {sys.executable} -BS {HERE}/stand_ins.py {folder} {name} "$@"')
-    write_script(place / "kafka-server-stop.sh", "exec systemctl stop kafka")
-    return place
-
-
-def write_script(file: Path, text: str) -> None:
-    file.write_text(f"#!/bin/sh\n{text}\n")
-    file.chmod(file.stat().st_mode | stat.S_IXUSR)
 
 
 def arguments() -> argparse.Namespace:
