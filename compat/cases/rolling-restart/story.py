@@ -63,9 +63,10 @@ class RollingRestart:
         self.cluster.brokers[id].start(wait=False)
 
     def run_loop_of_the_manual(self) -> None:
-        page = Path(COMPAT, "../docs/maintain.md").read_text()
-        loop = textwrap.dedent(re.findall(r"(?ms)^ +for id in 1 2 3; do$.*?^ +done$", page)[0])
-        assert len(loop.splitlines()) == 5, loop
+        page = Path(COMPAT, "../docs/conventions.md").read_text()
+        loop = textwrap.dedent(re.findall(r"(?ms)^ +for node in b1=101 b2=102 b3=103; do$.*?^ +done$", page)[0])
+        assert len(loop.splitlines()) == 6, loop
+        loop = "set -e\n" + loop.replace("b1=101 b2=102 b3=103", " ".join(f"broker-{id}={id}" for id in BROKERS))
         programs = Path(self.cluster.folder, "bin")
         programs.mkdir()
         (programs / "yakt").symlink_to(os.path.abspath(YAKT))
