@@ -149,7 +149,7 @@ def commands(yakt: Path) -> str:
     text = [
         "# Commands",
         NOTE,
-        "Options of each command, as `yakt COMMAND --help` prints them. [security.md](../security.md#what-each-command-needs) has the permissions that they need.",
+        "Options of each command, as `yakt COMMAND --help` prints them. [Security rules](security.md#permissions-of-commands) has the permissions that they need.",
         "HOST:PORT is the address of a controller listener. Instead of addresses, most commands take the properties file of a node.",
     ]
     for name in names:

@@ -107,7 +107,7 @@ def protection(cluster: MovesCluster) -> None:
 
 
 def undo(cluster: MovesCluster, topic: str, await_stop: Callable[[int], object]) -> int:
-    """The steps of docs/recover.md. Returns the broker that `yakt restore` names."""
+    """The steps of docs/lost-topic.md. Returns the broker that `yakt restore` names."""
     broker = int(re.findall(r"Stop broker (\d)", cluster.command("restore", "--topic", topic))[0])
     say(f"restore names broker {broker}")
     cluster.brokers[broker].terminate()

@@ -1,4 +1,4 @@
-# A broker does not return from a power loss. The commands of docs/recover.md elect the best log, which the controller finds with TLS, SASL and ACLs, and all records are there.
+# A broker does not return from a power loss. The commands of docs/lost-broker.md elect the best log, which the controller finds with TLS, SASL and ACLs, and all records are there.
 # subjects: mixed
 # stages: offline
 # seconds: 600

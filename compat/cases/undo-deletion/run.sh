@@ -1,4 +1,4 @@
-# The deletion of topics with three replicas and with one is undone with the commands of docs/recover.md; all records return.
+# The deletion of topics with three replicas and with one is undone with the commands of docs/lost-topic.md; all records return.
 # subjects: mixed
 # stages: offline
 # seconds: 600
