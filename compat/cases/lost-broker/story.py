@@ -1,4 +1,4 @@
-"""Runs the commands of "A broker does not return" as they stand in the manual, and counts the records.
+"""Runs the commands of "Elect other replicas" as they stand in the manual, and counts the records.
 
 The controller queries the logs with TLS and SASL, as a user that has only the permissions that the manual names.
 """
@@ -13,9 +13,9 @@ from harness.restore_cluster import PARTITIONS, RECORDS, RestoreCluster
 from harness.secured_cluster import AUTHORIZER, PLAIN
 from harness.stock import COMPAT
 
-with open(os.path.join(COMPAT, "..", "docs", "recover.md")) as page:
-    SECTION = page.read().split("\n## A broker does not return\n")[1].split("\n## ")[0]
-PLAN, ELECT = re.findall(r"(?m)^ +\$ (.*)$", SECTION)
+with open(os.path.join(COMPAT, "..", "docs", "lost-broker.md")) as page:
+    SECTION = page.read().split("\n## Elect other replicas\n")[1].split("\n## ")[0]
+PLAN, ELECT = re.findall(r"(?m)^ +\$ (yakt .*)$", SECTION)
 
 
 def run(cluster: RestoreCluster, command: str) -> str:

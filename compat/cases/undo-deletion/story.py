@@ -1,4 +1,4 @@
-"""Runs the commands of "Undo the deletion of a topic" as they stand in the manual, and counts the records."""
+"""Runs the commands of docs/lost-topic.md as they stand in the manual, and counts the records."""
 
 import os
 import re
@@ -8,17 +8,18 @@ from harness.progress import say
 from harness.restore_cluster import PARTITIONS, RestoreCluster
 from harness.stock import COMPAT
 
-with open(os.path.join(COMPAT, "..", "docs", "recover.md")) as page:
-    SECTION = page.read().split("\n## Undo the deletion of a topic\n")[1].split("\n## ")[0]
-ASK, LIST, CONFIRM, SET_DELAY = re.findall(r"(?m)^ +\$ (.*)$", SECTION)
-DELAY = dict(re.findall(r"(?m)^    (log\.segment\S+)=(\d+)$", SECTION))
+with open(os.path.join(COMPAT, "..", "docs", "lost-topic.md")) as page:
+    PAGE = page.read()
+ASK, LIST, CONFIRM = re.findall(r"(?m)^ +\$ sudo -u \w+ (yakt (?:restore|strays) .*)$", PAGE)
+[SET_DELAY] = re.findall(r"(?m)^ +\$ (.* --entity-default .*)$", PAGE)
+DELAY = dict(re.findall(r"(?m)^    (log\.segment\S+)=(\d+)$", PAGE))
 TOPICS = ("orders", "single")
 
 
 def run(cluster: RestoreCluster, command: str, topic: str, broker: int = 0, code: str = "") -> str:
     words = {
         "/etc/yakt/controller.properties": "3001.properties",
-        "server.properties": f"{broker}.properties",
+        "/etc/kafka/broker.properties": f"{broker}.properties",
         "orders": topic,
         "CODE": code,
     }
