@@ -25,6 +25,8 @@ import image
 
 FILE = "packaging/compose.yaml"
 COMPOSE = f"docker compose -f {FILE} "
+# The wrapper needs these files of Apache's image. The tests log by compat/log4j2.properties.
+LOG_CONFIGURATION = "Configuration: {Loggers: {Root: {level: INFO}, Logger: []}}"
 
 Service = dict[str, Any]
 
@@ -59,7 +61,7 @@ def start(host: Host, service: Service) -> None:
         return
     host.plain("cd /root && mkdir -p default mounted final && touch default/server.properties")
     folders = " ".join(f"--{it}-configs-dir {it}" for it in ("default", "mounted", "final"))
-    host.plain("cd /root && for it in log4j2 tools-log4j2; do echo 'Configuration: {}' >default/$it.yaml; done")
+    host.plain(f"cd /root/default && echo '{LOG_CONFIGURATION}' | tee log4j2.yaml >tools-log4j2.yaml")
     expect_success(host, with_variables(service, f"kafka-docker-wrapper.sh setup {folders}"))
     host.start("kafka-server-start.sh final/server.properties")
 

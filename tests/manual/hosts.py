@@ -43,6 +43,8 @@ class Network:
     """The hosts of one page, connected by a bridge."""
 
     def __init__(self, folder: Path, names: list[str], path: str):
+        # The first process of a PID namespace ignores SIGTERM by default. Its exit ends all others.
+        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
         self.folder = folder
         self.session = folder / "environment"
         # What the last plan has printed after --confirm.
