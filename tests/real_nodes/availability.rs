@@ -167,8 +167,8 @@ struct Checks<'a> {
     began_at: Duration,
     /// For each node, an offset that it has not reached, and since when the leader has it.
     goals: BTreeMap<Host, (Offset, Duration)>,
-    /// For each node, its end offset, and since when it has lacked later records.
-    positions: BTreeMap<Host, (Offset, Duration)>,
+    /// For each node, its end offset and the one that it has acknowledged, and since when it has lacked later records.
+    positions: BTreeMap<Host, ((Offset, Option<Offset>), Duration)>,
     /// The newest epoch whose end has been judged.
     judged_epoch: Epoch,
 }
@@ -213,9 +213,12 @@ impl Checks<'_> {
             let end = self.cluster.state(host).map_or(0, |state| state.image.end_offset());
             let new_goal = (leader_state.image.end_offset(), now);
             let (goal, since) = *self.goals.entry(host).or_insert(new_goal);
-            let position = self.positions.entry(host).or_insert((end, now));
-            if end != position.0 || end >= goal {
-                *position = (end, now);
+            // A new leader first sends some entries that the voter has.
+            let row = leader_state.quorum.replicas.iter().find(|row| row.id.0 == host.id());
+            let offsets = (end, row.map(|row| row.end_offset));
+            let position = self.positions.entry(host).or_insert((offsets, now));
+            if offsets != position.0 || end >= goal {
+                *position = (offsets, now);
             }
             let advanced_at = position.1;
             if end >= goal {

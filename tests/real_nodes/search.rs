@@ -82,6 +82,8 @@ fn schedules_that_have_found_faults_violate_no_check() {
         // A leader fails between its election and the first write.
         (2493, &[0, 1, 3, 4]),
         (3364, &[1, 2, 7, 10]),
+        // A new leader sends large entries again on a thin link.
+        (4005, &[0, 1, 2, 3, 5, 13]),
     ];
     for &(seed, numbers) in schedules {
         let mut schedule = Schedule::random(seed);
