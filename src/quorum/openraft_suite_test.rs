@@ -1,6 +1,8 @@
 //! openraft's own test-suite of a store, over the real one, with the cache on and off.
 
 use openraft::StorageError;
+use openraft::entry::RaftEntry;
+use openraft::storage::{RaftLogReader, RaftLogStorageExt};
 use openraft::testing::log::{StoreBuilder, Suite};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
@@ -9,6 +11,7 @@ use super::apply::committed_log_reader::StoredLogHistory;
 use super::apply::images_awaiting_commit::ProposedImages;
 use super::encoding::log_format_version;
 use super::log::raft_log_storage;
+use super::openraft_types::{LogEntry, log_id};
 use super::snapshot::SnapshotStore;
 use super::*;
 use crate::feed::PublishedState;
@@ -73,4 +76,17 @@ async fn store_passes_openraft_suite() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn store_passes_openraft_suite_without_cache() {
     Suite::test_all(Stores { cache_bytes_max: 0 }).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn limited_read_does_not_add_cached_entries_to_those_from_the_disk() {
+    let (_cleanup, mut log, _) = Stores { cache_bytes_max: 0 }.build().await.unwrap();
+    // The second append removes the first two entries from the cache.
+    for indexes in [0..2, 2..3] {
+        let entries = indexes.map(|index| LogEntry::new_blank(log_id(1, index)));
+        log.blocking_append(entries).await.unwrap();
+        log.wait_for_appends().await;
+    }
+    assert_eq!(log.limited_get_log_entries(0, 3).await.unwrap().len(), 2);
+    assert_eq!(log.try_get_log_entries(0..3).await.unwrap().len(), 3);
 }

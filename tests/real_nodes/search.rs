@@ -84,6 +84,7 @@ fn schedules_that_have_found_faults_violate_no_check() {
         (3364, &[1, 2, 7, 10]),
         // A new leader sends large entries again on a thin link.
         (4005, &[0, 1, 2, 3, 5, 13]),
+        (4139, &[3, 12, 13]),
     ];
     for &(seed, numbers) in schedules {
         let mut schedule = Schedule::random(seed);

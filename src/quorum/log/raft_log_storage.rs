@@ -240,25 +240,19 @@ impl RaftLog {
         if start == uncached_end {
             return Ok(cached_entries);
         }
-        let mut entries = Vec::new();
-        let reached_end = self.read_from_disk(start, uncached_end, bytes_max, &mut entries)?;
-        if reached_end {
+        let mut entries = self.read_from_disk(start, uncached_end, bytes_max)?;
+        // Each of the two parts can have the size limit.
+        if bytes_max == usize::MAX {
             entries.append(&mut cached_entries);
         }
         Ok(entries)
     }
 
-    /// Reads `start..end` from fjall. Returns whether it reached the end within `bytes_max`.
-    fn read_from_disk(
-        &self,
-        start: u64,
-        end: u64,
-        bytes_max: usize,
-        entries: &mut Vec<LogEntry>,
-    ) -> Result<bool> {
+    /// Reads `start..end` from fjall, up to `bytes_max`.
+    fn read_from_disk(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<LogEntry>> {
         let keyspace = &self.0.keyspace;
         let mut items = keyspace.range(store_layout::log_key(start)..store_layout::log_key(end));
-        let mut bytes = 0;
+        let (mut entries, mut bytes) = (Vec::new(), 0);
         for index in start..end {
             let item =
                 items.next().map(|item| unreadable_entries::decode_item(keyspace, index, item));
@@ -269,10 +263,10 @@ impl RaftLog {
             entries.push(entry);
             bytes += stored_bytes;
             if bytes >= bytes_max {
-                return Ok(index + 1 == end);
+                break;
             }
         }
-        Ok(true)
+        Ok(entries)
     }
 }
 
