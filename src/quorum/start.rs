@@ -323,12 +323,13 @@ impl RaftEnvironment {
             log_keyspace: self.store.entries_keyspace.clone(),
             meta_keyspace: self.store.meta_keyspace.clone(),
         };
+        let links = self.links.clone();
         let damage_repair = DamageRepair {
             raft: raft.clone(),
             snapshots: self.snapshots.clone(),
             history: self.history.clone(),
             log: self.store.log.clone(),
-            links: self.links.clone(),
+            restart_replication: Box::new(move || links.note_purged_log()),
             findings: self.identities.connection_security().findings().clone(),
         };
         let (fault, identities) = (&self.fault_handler, || self.identities.clone());

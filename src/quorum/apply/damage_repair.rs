@@ -15,7 +15,6 @@ use crate::metrics::node_findings::{FindingKind, NodeFindings};
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::log::unreadable_entries::UnreadableEntry;
 use crate::quorum::openraft_types::TypeConfig;
-use crate::quorum::peers::link_progress::PeerLinks;
 use crate::quorum::snapshot::SnapshotStore;
 
 /// How often the reports of readers are checked. A broker's request for a damaged snapshot waits longer than this.
@@ -32,7 +31,7 @@ pub(crate) struct DamageRepair {
     pub(crate) snapshots: SnapshotStore,
     pub(crate) history: StoredLogHistory,
     pub(crate) log: RaftLog,
-    pub(crate) links: PeerLinks,
+    pub(crate) restart_replication: Box<dyn Fn() + Send + Sync>,
     pub(crate) findings: NodeFindings,
 }
 
@@ -81,7 +80,7 @@ impl DamageRepair {
         }
         if Some(index) > self.log.last_purged_id().map(|id| id.index) {
             self.raft.trigger().purge_log(newest_index).await?;
-            self.links.note_purged_log();
+            (self.restart_replication)();
         }
         Ok(())
     }
