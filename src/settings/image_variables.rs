@@ -11,8 +11,8 @@ pub(crate) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 const JAAS: &str = "KAFKA_LISTENER_NAME_<LISTENER>_<MECHANISM>_SASL_JAAS_CONFIG";
 const ADD_SCRAM: &str = "STORAGE_FORMAT_ARGS=--add-scram ...";
 
-/// These variables have no effect, and the text beside each says what to set instead. Options of the JVM and of listeners for
-/// clients are left out: nobody expects them to affect YAKt.
+/// These variables have no effect, and each entry names the setting to use instead. The list omits options of the JVM and of
+/// listeners for clients, because they do not apply to YAKt.
 const REPLACEMENTS: &[(&str, &str)] = &[
     ("KAFKA_SSL_KEYSTORE_FILENAME", "KAFKA_SSL_KEYSTORE_LOCATION"),
     ("KAFKA_SSL_KEYSTORE_CREDENTIALS", "KAFKA_SSL_KEYSTORE_PASSWORD"),
