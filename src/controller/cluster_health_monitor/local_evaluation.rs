@@ -1,0 +1,144 @@
+//! Collects what this node knows of itself, of the other controllers and of the brokers, and evaluates the health from it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::{AGE_MS_MAX, HealthMonitor};
+use crate::build_info::RELEASE_AND_COMMIT;
+use crate::controller::read_context::view;
+use crate::feed::PublishedState;
+use crate::locks::lock;
+use crate::rules::Caller;
+use crate::rules::health::{
+    self, BrokerEvidence, ClusterCondition, ClusterHealth, NodeCondition, NodeReport,
+};
+use crate::rules::moves::intent::MoveIntent;
+use crate::rules::moves::summary::OperationKind;
+use crate::rules::policy::TopicPolicy;
+
+impl HealthMonitor {
+    /// The health as far as this node knows it.
+    pub(super) fn evaluate(&self) -> ClusterHealth {
+        let published_state = self.current_state();
+        let ticks = self.clock.ticks();
+        let quorum = &published_state.quorum;
+        let mut reports = vec![self.local_report()];
+        let mut state = lock(&self.state);
+        let mut leading_ms = 0;
+        if quorum.active {
+            let reported_conditions = state.node_conditions.values();
+            let valid_conditions = reported_conditions
+                .filter(|(received_at, _)| ticks.ms_since(*received_at) <= AGE_MS_MAX);
+            reports.extend(valid_conditions.map(|(_, report)| report.clone()));
+            let observed_ms = lock(&self.metrics.observer).leading_ms(self.clock.now());
+            leading_ms = state.leading_ms(quorum.epoch, ticks).max(observed_ms);
+        }
+        let unreported_voters = health::unreported_voters(quorum, &reports, self.clock.now());
+        let unreported_voters = state.note_unreported(unreported_voters, ticks);
+        let events = Arc::clone(&state.events);
+        drop(state);
+        reports.sort_by_key(|report| report.condition.node_id);
+        reports.dedup_by_key(|report| report.condition.node_id);
+        let nodes: Vec<_> = reports.iter().map(|report| report.condition.clone()).collect();
+        let mut replicas = quorum.replicas.as_ref().clone();
+        replicas.extend(self.fetch_server.observer_rows(quorum.epoch));
+        let mut refusals = BTreeMap::from_iter(self.metrics.refused_brokers(ticks));
+        refusals
+            .extend(reports.iter().flat_map(|it| it.refused_brokers(&self.settings.cluster_id)));
+        let caller = Caller::internal();
+        let cluster = ClusterCondition {
+            view: view(&published_state, &self.settings, &caller, 0),
+            replicas: &replicas,
+            diverged_brokers: &self.fetch_server.observers().diverged_brokers().all(),
+            refused_brokers: &refusals.into_iter().collect::<Vec<_>>(),
+            divergence: published_state.divergence.as_deref(),
+            nodes: &nodes,
+            now: self.clock.now(),
+            leading_ms,
+        };
+        let evidence = BrokerEvidence { events, ..self.evidence_of_leader(&published_state) };
+        let mut health = health::evaluate_with_evidence(&cluster, &evidence);
+        health.add_findings(&reports);
+        health.add_unreported_controllers(unreported_voters);
+        let refused_topics = self.metrics.refused_topics.current(ticks);
+        health.add_refused_topics(&published_state.image, refused_topics);
+        if let Some(moves) = self.move_service.get().filter(|_| quorum.active) {
+            health.add_log_dir_paths(&moves.failed_dir_paths(&health.failed_dirs));
+            if let Some(report) = moves.current_report(&published_state) {
+                health.add_move_problems(
+                    &report,
+                    &OperationKind::requested_operations(
+                        &MoveIntent::of(&published_state.image),
+                        &published_state.image,
+                    ),
+                );
+            }
+        }
+        health.require_leaders_view();
+        self.with_policy_problems(health)
+    }
+
+    /// What the connections of the brokers show. Only the leader has them.
+    fn evidence_of_leader(&self, published_state: &PublishedState) -> BrokerEvidence {
+        let is_active = published_state.quorum.active;
+        let silent_listeners = self.metrics.broker_listeners.silent_listeners(|id, epoch| {
+            is_active && published_state.image.broker(id).is_some_and(|it| it.epoch == epoch)
+        });
+        let (ticks, now) = (self.clock.ticks(), self.clock.now());
+        let heartbeats = self.metrics.heartbeats().into_iter();
+        BrokerEvidence {
+            heartbeat_times: heartbeats
+                .map(|(id, time)| (id, now - ticks.ms_since(time)))
+                .collect(),
+            receives_heartbeats: published_state.quorum.leads(),
+            standstill_ms: if is_active {
+                lock(&self.metrics.metadata_standstill_ms).clone()
+            } else {
+                BTreeMap::new()
+            },
+            silent_listeners,
+            ..BrokerEvidence::default()
+        }
+    }
+
+    pub(super) fn with_policy_problems(&self, mut health: ClusterHealth) -> ClusterHealth {
+        let published_state = self.current_state();
+        let caller = Caller::internal();
+        let view = view(&published_state, &self.settings, &caller, 0);
+        if let Some(policy) = TopicPolicy::from_cache(&view, &lock(&self.policy_cache)) {
+            health.add_policy_problems(&view, &policy);
+        }
+        health
+    }
+
+    pub(super) fn local_report(&self) -> NodeReport {
+        let bytes = |bytes: i64| u64::try_from(bytes).ok().filter(|bytes| *bytes > 0);
+        let condition = NodeCondition {
+            node_id: self.settings.node_id.0,
+            // 0 means "not measured" only while the size is unknown, too.
+            disk_free_bytes: bytes(self.metrics.disk_free_bytes.get())
+                .or_else(|| bytes(self.metrics.disk_size_bytes.get()).map(|_| 0)),
+            disk_size_bytes: bytes(self.metrics.disk_size_bytes.get()),
+            certificate_ends_ms: self.metrics.certificate_ends_ms.get(),
+            old_controller_leads: self.metrics.old_controllers_active.get() > 0,
+        };
+        let published_state = Arc::clone(&self.published_state.borrow());
+        let foreign_brokers =
+            self.fetch_server.foreign_brokers().current(&published_state.image, self.clock.ticks());
+        let caller = Caller::internal();
+        let view = view(&published_state, &self.settings, &caller, 0);
+        NodeReport {
+            condition,
+            denied_brokers: health::explain_denied_brokers(
+                &view,
+                &self.metrics.denied_brokers,
+                self.clock.ticks(),
+            ),
+            findings: self.metrics.findings.all(),
+            has_answered_fetch: false,
+            searching_brokers: Vec::new(),
+            version: Some(RELEASE_AND_COMMIT.to_owned()),
+            foreign_brokers: foreign_brokers.into_iter().map(|(id, name)| (id.0, name)).collect(),
+        }
+    }
+}
