@@ -34,6 +34,11 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 #[error("it accepts connections but does not answer")]
 pub(crate) struct HandshakeTimeout;
 
+/// The connection has ended during the TLS handshake.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct TlsInterrupted(String);
+
 pub(super) async fn connect_and_authenticate(
     security: &ListenerSecurity,
     resolver: &NameResolver,
@@ -72,7 +77,26 @@ pub(super) async fn connect_and_authenticate(
     };
     let step_timeout = connect_timeout.max(STEP_TIMEOUT);
     let stream = authenticate_stream(security, host, socket, login, step_timeout).await;
-    stream.with_context(|| format!("{} refuses this node", join(host, *port)))
+    stream.map_err(|error| {
+        let outcome = if is_interruption(&error) {
+            "did not complete the handshake"
+        } else {
+            "refuses this node"
+        };
+        error.context(format!("{} {outcome}", join(host, *port)))
+    })
+}
+
+/// Whether the connection has ended or hangs without a reason from the peer, as it does when the peer stops.
+fn is_interruption(error: &anyhow::Error) -> bool {
+    error.is::<HandshakeTimeout>()
+        || error.is::<TlsInterrupted>()
+        || error.downcast_ref().is_some_and(|error| !is_error_of_tls(error))
+}
+
+/// rustls reports its own errors and the alerts of the peer with this kind. All others are those of the socket.
+fn is_error_of_tls(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::InvalidData
 }
 
 /// Whether the login sends a password or a token to a server that has not proved its host name.
@@ -97,9 +121,11 @@ async fn authenticate_stream(
                 name.with_context(|| format!("{host} is not a valid host name for a certificate"))?;
             let handshake = TlsConnector::from(tls.client()).connect(name, socket);
             let connect_result = timeout(step_timeout, handshake).await.map_err(silence_error)?;
-            ConnectionStream::Tls(Box::new(
-                connect_result.map_err(|error| anyhow!(describe_tls_error(&error)))?.into(),
-            ))
+            let stream = connect_result.map_err(|error| {
+                let text = describe_tls_error(&error);
+                if is_error_of_tls(&error) { anyhow!(text) } else { TlsInterrupted(text).into() }
+            })?;
+            ConnectionStream::Tls(Box::new(stream.into()))
         }
     };
     if let Some(mut login) = login {
@@ -133,4 +159,24 @@ async fn exchange_frame(stream: &mut ConnectionStream, frame: &[u8]) -> Result<O
     let mut response = BytesMut::zeroed(length);
     stream.read_exact(&mut response).await?;
     Ok(Some(response.freeze()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_reason_from_the_peer_is_a_refusal() {
+        let io_error = |kind: io::ErrorKind| anyhow::Error::from(io::Error::from(kind));
+        for (error, expected) in [
+            (io_error(io::ErrorKind::BrokenPipe), true),
+            (io_error(io::ErrorKind::ConnectionReset), true),
+            (HandshakeTimeout.into(), true),
+            (TlsInterrupted(String::new()).into(), true),
+            (io_error(io::ErrorKind::InvalidData), false),
+            (anyhow!("the password is wrong"), false),
+        ] {
+            assert_eq!(is_interruption(&error), expected, "{error}");
+        }
+    }
 }
