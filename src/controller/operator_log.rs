@@ -6,13 +6,13 @@ use std::fmt;
 
 use crate::controller::{BackgroundTask, ChangeSource, Proposal, ProposalOutcome, RecordOrigin};
 use crate::describe::{PreviousState, ResourceNames, describe_changes_by};
-use crate::ids::{BrokerId, Epoch, Millis, Offset};
+use crate::ids::{ApiKey, BrokerId, Epoch, Millis, Offset};
 use crate::image::Image;
 use crate::records::Record;
 use crate::records::batch::Batch;
 use crate::rules::derive_scram_keys::ScramHash;
-use crate::settings::Settings;
 use crate::settings::sasl::Mechanism;
+use crate::settings::{ANONYMOUS, Settings};
 use crate::text_escaping::escape_line;
 use crate::time_and_random::Ticks;
 
@@ -318,6 +318,12 @@ impl fmt::Display for OriginText<'_> {
             ChangeSource::Command => write!(f, "a yakt command")?,
             ChangeSource::BackgroundTask(_) => return write!(f, "the controller itself"),
         }
+        // YAKt's controllers register over their own connections, without a user.
+        if *source == ChangeSource::Kafka(ApiKey::ControllerRegistration)
+            && &**principal == ANONYMOUS
+        {
+            return write!(f, " of a controller");
+        }
         write!(f, " of {}", escape_line(principal))?;
         if !client_id.is_empty() {
             write!(f, " ({})", escape_line(client_id))?;
@@ -328,7 +334,6 @@ impl fmt::Display for OriginText<'_> {
 
 #[cfg(test)]
 mod tests {
-    use crate::ids::ApiKey;
     use crate::records::RemoveUserScramCredentialRecord;
 
     use super::*;
@@ -359,6 +364,13 @@ mod tests {
             "",
             ChangeSource::Command,
             "a yakt command of User:ANONYMOUS",
+        );
+        let registration = ChangeSource::Kafka(ApiKey::ControllerRegistration);
+        assert_origin_text(
+            "User:ANONYMOUS",
+            "",
+            registration,
+            "ControllerRegistration of a controller",
         );
         assert_origin_text(
             "",
