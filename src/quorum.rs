@@ -222,7 +222,7 @@ impl Quorum {
             voter_entry.map(openraft_types::Member::from).as_ref(),
         );
         own_member.map_or_else(Vec::new, |own_member| {
-            peers::configured_addresses::all_endpoints(settings, own_member)
+            peers::configured_addresses::all_endpoints(settings, own_member.endpoints)
         })
     }
 

@@ -60,7 +60,9 @@ pub(crate) fn advice_after_address_change(
         |voters: &[Voter]| voters.iter().find(|voter| voter.id == local_id).and_then(address);
     let (old_address, new_address) = (local_address(old_voters)?, local_address(new_voters)?);
     let servers: Vec<_> = new_voters.iter().filter_map(address).collect();
-    (old_address != new_address).then(|| {
+    let local_voters = new_voters.iter().filter(|voter| voter.id == local_id);
+    let mut endpoints = local_voters.flat_map(|voter| &voter.endpoints);
+    endpoints.all(|it| join(&it.host, it.port) != old_address).then(|| {
         format!(
             "this controller has moved from {old_address} to {new_address}. Brokers that reach no controller at an old \
              address need controller.quorum.bootstrap.servers={}: a changed controller.quorum.voters is not enough",

@@ -22,7 +22,10 @@ pub(crate) fn local_member(
         && let Some((_, host, port)) = configured_voters.next()
     {
         let name = listener_name_for_port(settings, *port);
+        // Brokers look the leader up by the name of their listener. Controllers prefer the first, so it must be the voter's.
+        let is_first = settings.controller_listener_names.first() == Some(&name);
         let endpoints = vec![Endpoint { name, host: host.clone(), port: *port }];
+        let endpoints = if is_first { all_endpoints(settings, endpoints) } else { endpoints };
         return Some(Member { directory_id, endpoints });
     }
     let listeners = settings.advertised_listeners.iter().chain(&settings.listeners);
@@ -48,10 +51,9 @@ pub(crate) fn local_member(
     (!endpoints.is_empty()).then_some(Member { directory_id, endpoints })
 }
 
-/// The endpoints of this member, then this node's other controller listeners, which `controller.quorum.voters` does
-/// not name. A wildcard address is replaced by the member's host.
-pub(crate) fn all_endpoints(settings: &Settings, own_member: Member) -> Vec<Endpoint> {
-    let mut endpoints = own_member.endpoints;
+/// These endpoints, then this node's other controller listeners, which `controller.quorum.voters` does
+/// not name. A wildcard address is replaced by the host of the first.
+pub(crate) fn all_endpoints(settings: &Settings, mut endpoints: Vec<Endpoint>) -> Vec<Endpoint> {
     let Some(local_host) = endpoints.first().map(|endpoint| endpoint.host.clone()) else {
         return endpoints;
     };
@@ -106,6 +108,20 @@ fn listener_name_for_port(settings: &Settings, port: u16) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn configured_voter_has_all_its_listeners() {
+        let listener = |name: &str, port| Endpoint { name: name.into(), host: "".into(), port };
+        let settings = Settings {
+            controller_quorum_voters: vec![(Settings::default().node_id, "c1".into(), 9094)],
+            controller_listener_names: vec!["NEW".into(), "OLD".into()],
+            listeners: vec![listener("OLD", 9093), listener("NEW", 9094)],
+            ..Settings::default()
+        };
+        let at_host = |name, port| Endpoint { host: "c1".into(), ..listener(name, port) };
+        let endpoints = local_member(&settings, None).unwrap().endpoints;
+        assert_eq!(endpoints, [at_host("NEW", 9094), at_host("OLD", 9093)]);
+    }
 
     #[test]
     fn wildcard_address_resolves_to_host_name() {
