@@ -102,6 +102,15 @@ fn plan_reports_cordoned_broker() {
 }
 
 #[test]
+fn decommission_names_the_broker_that_is_down() {
+    let mut op = Operation::new(TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 2]]));
+    let change = change_of(op.cluster.image.broker(BrokerId(3)).unwrap());
+    op.cluster.write_records([BrokerRegistrationChangeRecord { fenced: 1, ..change }]);
+    let notes = op.decommission(&[1]).run_round().notes;
+    assert!(notes.iter().any(|note| note.ends_with("starting get no replicas: 3")), "{notes:?}");
+}
+
+#[test]
 fn waiting_rebalance_shows_plan_without_down_broker() {
     let cluster =
         TestCluster::new().with_brokers(3).with_topic("a", &[&[1][..]; 8]).with_topic("b", &[&[2]]);

@@ -94,6 +94,14 @@ pub(super) fn unusable_broker_notes(ctx: &MoveContext<'_>) -> Vec<String> {
         ));
     }
     if ctx.intent.rebalance.is_none() {
+        let inactive_brokers = image.brokers().filter(|it| !it.is_active()).map(|it| it.id);
+        let inactive_brokers: Vec<_> = inactive_brokers.filter(stays).collect();
+        if !inactive_brokers.is_empty() {
+            notes.push(format!(
+                "Brokers that are down or still starting get no replicas: {}",
+                format_brokers(inactive_brokers)
+            ));
+        }
         return notes;
     }
     let brokers = image
