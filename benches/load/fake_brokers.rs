@@ -79,11 +79,21 @@ impl FakeBrokers {
         cluster: &mut Cluster<'_>,
         ids: RangeInclusive<i32>,
     ) -> Result<Self> {
+        Self::register_in_racks(cluster, ids, 0).await
+    }
+
+    /// The same with racks: that of a broker is the remainder of its id. With 0 racks it has none.
+    pub(crate) async fn register_in_racks(
+        cluster: &mut Cluster<'_>,
+        ids: RangeInclusive<i32>,
+        rack_count: i32,
+    ) -> Result<Self> {
         let leader = cluster.wait_for_leader().await?;
         let address = &cluster.nodes[leader].address;
         let groups = (0..REGISTRATION_CONNECTIONS)
             .map(|first_index| ids.clone().skip(first_index).step_by(REGISTRATION_CONNECTIONS));
-        let registrations = groups.map(|group| register_brokers(address, &cluster.id, group));
+        let registrations =
+            groups.map(|group| register_brokers(address, &cluster.id, group, rack_count));
         let mut brokers: Vec<Broker> = try_join_all(registrations).await?.concat();
         brokers.sort_unstable_by_key(|broker| broker.id);
         let addresses = cluster.nodes.iter().map(|node| node.address.clone()).collect();
@@ -126,11 +136,13 @@ async fn register_brokers(
     address: &str,
     cluster_id: &str,
     ids: impl Iterator<Item = i32>,
+    rack_count: i32,
 ) -> Result<Vec<Broker>> {
     let mut client = Client::connect(address).await?;
     let mut brokers = Vec::new();
     for id in ids {
-        let request = registration_request(&client, id, cluster_id);
+        let rack = id.checked_rem(rack_count).map(|it| StrBytes::from_string(format!("rack-{it}")));
+        let request = registration_request(&client, id, cluster_id).with_rack(rack);
         brokers.push(register_broker(&mut client, &request).await?);
     }
     for broker in &brokers {

@@ -13,6 +13,7 @@
 //! | `warm_up` | when a controller counts as warm |
 //! | `process` | statistics of processes and of the machine, from Linux |
 //! | `fake_brokers` | simulated brokers that register and send heartbeats |
+//! | `broker_fleet` | thousands of them, each with its own connections, that follow the log |
 //! | `observer` `catch_up` | an observer of the log; a cold observer |
 //! | `canary` | writes at a fixed rate, whose latency is measured beside another load |
 //! | `http_reader` `kafka_reader` | clients that discard large responses |
@@ -24,6 +25,7 @@
 
 #![expect(clippy::disallowed_methods, clippy::print_stdout, reason = "a benchmark tells the time")]
 
+mod broker_fleet;
 mod canary;
 mod catch_up;
 mod idle_and_hostile_clients;

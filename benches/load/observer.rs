@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail};
 use bytes::{Buf, Bytes};
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
 use kafka_protocol::messages::fetch_response::PartitionData;
-use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
+use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use testkit::client::{Client, check_error_code};
 use testkit::cluster::quorum_state;
@@ -91,25 +91,13 @@ impl Observer {
 
     /// Sends a Fetch from where it stands.
     pub(crate) async fn send_fetch(&mut self) -> Result<()> {
-        let partition = FetchPartition::default()
-            .with_current_leader_epoch(self.epoch)
-            .with_fetch_offset(self.fetch_offset)
-            .with_last_fetched_epoch(self.last_epoch)
-            .with_high_watermark(self.high_watermark)
-            .with_partition_max_bytes(self.bytes_max);
-        let topic = FetchTopic::default()
-            .with_topic(TopicName(StrBytes::from_static_str("__cluster_metadata")))
-            .with_topic_id(METADATA_TOPIC)
-            .with_partitions(vec![partition]);
-        let replica = ReplicaState::default()
-            .with_replica_id(BrokerId(self.replica_id))
-            .with_replica_epoch(-1);
-        let request = FetchRequest::default()
-            .with_cluster_id(Some(self.cluster_id.clone()))
-            .with_replica_state(replica)
-            .with_max_wait_ms(MAX_WAIT_MS)
-            .with_max_bytes(self.bytes_max)
-            .with_topics(vec![topic]);
+        let position = LogPosition {
+            leader_epoch: self.epoch,
+            offset: self.fetch_offset,
+            last_epoch: self.last_epoch,
+            high_watermark: self.high_watermark,
+        };
+        let request = fetch_request(&self.cluster_id, self.replica_id, position, self.bytes_max);
         self.client.enqueue_request(&request)?;
         self.client.send_enqueued_requests().await
     }
@@ -129,11 +117,7 @@ impl Observer {
 
     /// The answer to the Fetch under way.
     pub(crate) async fn receive_response(&mut self) -> Result<PartitionData> {
-        let response = self.client.receive_response::<FetchRequest>().await?;
-        check_error_code(response.error_code)?;
-        let topic = response.responses.into_iter().next();
-        let partition = topic.and_then(|topic| topic.partitions.into_iter().next());
-        let partition = partition.context("an empty answer to Fetch")?;
+        let partition = metadata_partition(self.client.receive_response::<FetchRequest>().await?)?;
         check_error_code(partition.error_code)?;
         Ok(partition)
     }
@@ -148,6 +132,50 @@ impl Observer {
             self.uncommitted_batches.push((end, batch));
         }
     }
+}
+
+/// What a Fetch says of its sender.
+#[derive(Clone, Copy)]
+pub(crate) struct LogPosition {
+    pub(crate) leader_epoch: i32,
+    pub(crate) offset: i64,
+    pub(crate) last_epoch: i32,
+    pub(crate) high_watermark: i64,
+}
+
+/// A Fetch of the metadata log, as a broker sends it.
+pub(crate) fn fetch_request(
+    cluster_id: &StrBytes,
+    replica_id: i32,
+    position: LogPosition,
+    bytes_max: i32,
+) -> FetchRequest {
+    let partition = FetchPartition::default()
+        .with_current_leader_epoch(position.leader_epoch)
+        .with_fetch_offset(position.offset)
+        .with_last_fetched_epoch(position.last_epoch)
+        .with_high_watermark(position.high_watermark)
+        .with_partition_max_bytes(bytes_max);
+    let topic = FetchTopic::default()
+        .with_topic(TopicName(StrBytes::from_static_str("__cluster_metadata")))
+        .with_topic_id(METADATA_TOPIC)
+        .with_partitions(vec![partition]);
+    let replica =
+        ReplicaState::default().with_replica_id(BrokerId(replica_id)).with_replica_epoch(-1);
+    FetchRequest::default()
+        .with_cluster_id(Some(cluster_id.clone()))
+        .with_replica_state(replica)
+        .with_max_wait_ms(MAX_WAIT_MS)
+        .with_max_bytes(bytes_max)
+        .with_topics(vec![topic])
+}
+
+/// The only partition of a response, which can have an error.
+pub(crate) fn metadata_partition(response: FetchResponse) -> Result<PartitionData> {
+    check_error_code(response.error_code)?;
+    let topic = response.responses.into_iter().next();
+    let partition = topic.and_then(|topic| topic.partitions.into_iter().next());
+    partition.context("an empty answer to Fetch")
 }
 
 /// The next whole batch, and the offset behind it.

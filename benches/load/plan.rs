@@ -37,7 +37,7 @@ pub(crate) struct Plan {
     /// The file of the kept results; by default one for each binary in target/bench.
     #[arg(long, value_name = "FILE")]
     results: Option<PathBuf>,
-    /// Also ten million partitions in the stage scale.
+    /// Also ten million partitions in the stages scale and fleet.
     #[arg(long)]
     ten_million: bool,
     /// So many minutes of load with LAN timeouts, in which no election may happen.
@@ -97,6 +97,8 @@ pub(crate) struct Workload {
     pub(crate) partitions_max: usize,
     /// The two sizes of the cluster whose reads are measured.
     pub(crate) read_partition_counts: [usize; 2],
+    /// The brokers of the stage `fleet`.
+    pub(crate) fleet_size: i32,
     /// Heartbeats are counted for so long.
     pub(crate) heartbeat_duration: Duration,
     pub(crate) hostile_duration: Duration,
@@ -120,6 +122,7 @@ const FULL: Workload = Workload {
     propagation_count: 200,
     partitions_max: 2_000_000,
     read_partition_counts: [100_000, 1_000_000],
+    fleet_size: 2_000,
     heartbeat_duration: Duration::from_secs(6),
     hostile_duration: Duration::from_secs(3),
     failover_count: 5,
@@ -140,6 +143,7 @@ const QUICK: Workload = Workload {
     propagation_count: 50,
     partitions_max: 100_000,
     read_partition_counts: [10_000, 100_000],
+    fleet_size: 100,
     heartbeat_duration: Duration::from_secs(4),
     hostile_duration: Duration::from_secs(2),
     failover_count: 1,

@@ -4,6 +4,7 @@ mod backup;
 mod broker_crash;
 mod failover;
 mod fencing;
+mod fleet;
 mod heartbeats;
 mod history;
 mod hostile;
@@ -36,7 +37,7 @@ use crate::results::Results;
 /// Brokers that are registered wherever topics are created.
 const BROKERS: i32 = 10;
 /// The longest run of a stage with one subject, beside the load of `--steady`.
-const STAGE_TIMEOUT: Duration = Duration::from_secs(480);
+const STAGE_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// One part of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -93,6 +94,8 @@ pub(crate) enum Stage {
     CanStop,
     /// yakt observe follows a controller with a million partitions
     Observe,
+    /// Failures with three controllers, 2,000 brokers and millions of partitions
+    Fleet,
 }
 
 impl Stage {
@@ -127,6 +130,7 @@ impl Stage {
                     | Self::Failover
                     | Self::BrokerCrash
                     | Self::Observe
+                    | Self::Fleet
             )
     }
 
@@ -221,6 +225,7 @@ async fn measure_stage(
         Stage::Policy => policy::measure_policy(env, workload, results).await,
         Stage::CanStop => maintenance::measure_maintenance_checks(env, workload, results).await,
         Stage::Observe => observe::measure_observer(subject, env, workload, results).await,
+        Stage::Fleet => fleet::measure_fleet(subject, env, workload, results).await,
         Stage::Idle
         | Stage::Past
         | Stage::Deltas

@@ -23,7 +23,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(5);
 /// A node that does not answer is given up, and asked anew.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Until a write must have succeeded, and until a node that came back must have caught up.
-const FAILOVER_TIMEOUT: Duration = Duration::from_secs(30);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(240);
 /// The pause before a kill in a quorum at rest.
 const REST_DELAY: Duration = Duration::from_secs(5);
 /// The pauses between the catch-up of the restarted voter and an early kill.
@@ -101,7 +101,7 @@ pub(super) async fn measure_lan_failover(
 
 /// Kills the leader once for each delay, so long after all voters have caught up, and starts it again. Returns the
 /// times from the kills to the next write.
-async fn measure_leader_kills(
+pub(super) async fn measure_leader_kills(
     cluster: &mut Cluster<'_>,
     broker: Broker,
     delays: &[Duration],
@@ -196,7 +196,7 @@ async fn retry_write(address: &str, client: &mut Option<Client>, broker: Broker)
 }
 
 /// Waits until every node has the leader's log.
-async fn wait_for_catch_up(cluster: &mut Cluster<'_>) -> Result<()> {
+pub(super) async fn wait_for_catch_up(cluster: &mut Cluster<'_>) -> Result<()> {
     let start = Instant::now();
     while start.elapsed() < FAILOVER_TIMEOUT {
         let leader = cluster.wait_for_leader().await?;

@@ -22,7 +22,7 @@ use crate::observer::Observer;
 use crate::results::Results;
 
 /// `broker.session.timeout.ms` of both.
-const SESSION_TIMEOUT: Duration = Duration::from_millis(9_000);
+pub(super) const SESSION_TIMEOUT: Duration = Duration::from_millis(9_000);
 /// Before the session ends everybody is ready.
 const SETUP_MARGIN: Duration = Duration::from_millis(500);
 /// Interval between requests of the client whose latency is measured.
@@ -70,7 +70,7 @@ pub(super) async fn measure_fencing(
 }
 
 /// Milliseconds, or a negative number of them.
-fn signed_delay_ms(session_end: Instant, fenced_at: Instant) -> f64 {
+pub(super) fn signed_delay_ms(session_end: Instant, fenced_at: Instant) -> f64 {
     let seconds_late = fenced_at.saturating_duration_since(session_end).as_secs_f64();
     let seconds_early = session_end.saturating_duration_since(fenced_at).as_secs_f64();
     (seconds_late - seconds_early) * 1e3

@@ -70,10 +70,13 @@ impl Subject {
 }
 
 /// Where the programs are, and where the data goes.
+#[derive(Clone)]
 pub struct Environment {
     yakt_binary: PathBuf,
     kafka_libs: PathBuf,
     work_dir: PathBuf,
+    /// An option that replaces the heap limit of [`JVM`] for controllers.
+    heap_option: Option<&'static str>,
 }
 
 impl Environment {
@@ -82,7 +85,17 @@ impl Environment {
         let repository = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2);
         let work_dir = repository.context("no repository")?.join("target/bench");
         std::fs::create_dir_all(&work_dir).with_context(|| work_dir.display().to_string())?;
-        Ok(Self { yakt_binary: yakt.to_owned(), kafka_libs: kafka_libs.to_owned(), work_dir })
+        Ok(Self {
+            yakt_binary: yakt.to_owned(),
+            kafka_libs: kafka_libs.to_owned(),
+            work_dir,
+            heap_option: None,
+        })
+    }
+
+    /// The same with another heap limit for Apache's controllers, such as `-Xmx4G`.
+    pub fn with_heap(&self, option: &'static str) -> Self {
+        Self { heap_option: Some(option), ..self.clone() }
     }
 
     /// The parent of the directories of all nodes.
@@ -284,6 +297,12 @@ impl<'a> Cluster<'a> {
         Ok(())
     }
 
+    /// Kills one node, and formats an empty directory for it.
+    pub fn replace_disk(&mut self, node: usize) -> Result<()> {
+        self.nodes[node].kill();
+        self.format_node(&self.nodes[node])
+    }
+
     /// Starts the process of one node; it is not up yet when this returns.
     pub fn start_node(&mut self, node: usize) -> Result<()> {
         let node = &mut self.nodes[node];
@@ -293,7 +312,10 @@ impl<'a> Cluster<'a> {
                 command.arg("run");
                 command
             }
-            _ => self.env.java_command(&node.directory, "kafka.Kafka", JVM),
+            _ => {
+                let flags: Vec<_> = JVM.iter().copied().chain(self.env.heap_option).collect();
+                self.env.java_command(&node.directory, "kafka.Kafka", &flags)
+            }
         };
         command.arg(node.properties_path());
         let log = node.directory.join("log");
@@ -341,6 +363,11 @@ impl Node {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         bail!("no HTTP listener is in the log")
+    }
+
+    /// Its `node.id`.
+    pub fn id(&self) -> i32 {
+        self.id as i32
     }
 
     /// The process id; 0 if the node is stopped.

@@ -1,0 +1,183 @@
+//! Measures failures in a very large cluster: three controllers, and 2,000 brokers in three racks that follow the log.
+//!
+//! The leader is killed, a voter gets an empty disk, one broker goes silent, and then a whole rack. Timeouts are the defaults.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use testkit::cluster::{Cluster, Environment, Subject, quorum_state};
+use yakt::records::Record;
+use yakt::records::batch::{Batch, CutTail};
+
+use super::failover::{measure_leader_kills, wait_for_catch_up};
+use super::fencing::{SESSION_TIMEOUT, signed_delay_ms};
+use super::scale::create_partitions;
+use super::topics::Allocate;
+use crate::background_command::BackgroundCommand;
+use crate::broker_fleet::BrokerFleet;
+use crate::canary::{Canary, request_latencies};
+use crate::fake_brokers::{Broker, FakeBrokers, HEARTBEAT_INTERVAL};
+use crate::observer::Observer;
+use crate::plan::Workload;
+use crate::process;
+use crate::results::Results;
+
+const NODES: usize = 3;
+const RACKS: i32 = 3;
+/// The size for both subjects. Three of Apache's controllers with this heap fit into 24 GB.
+const COMPARED_PARTITIONS: usize = 2_000_000;
+const APACHE_HEAP: &str = "-Xmx5G";
+/// The size for YAKt alone, with `--ten-million`.
+const LARGEST_PARTITIONS: usize = 10_000_000;
+/// Before each failure, so that all brokers have found the leader.
+const REST_DELAY: Duration = Duration::from_secs(10);
+/// Between the requests of the client whose latency is measured. Each of them wakes all brokers.
+const CANARY_PAUSE: Duration = Duration::from_millis(200);
+/// The replica id of the observer that reads every record.
+const OBSERVER_ID: i32 = 5_000;
+
+pub(super) async fn measure_fleet(
+    subject: Subject,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
+) -> Result<()> {
+    let env = env.with_heap(APACHE_HEAP);
+    let mut sizes = vec![(COMPARED_PARTITIONS.min(workload.partitions_max), "2m")];
+    if subject == Subject::Yakt && workload.partitions_max >= LARGEST_PARTITIONS {
+        sizes.push((LARGEST_PARTITIONS, "10m"));
+    }
+    if workload.partitions_max < COMPARED_PARTITIONS {
+        let Workload { fleet_size, partitions_max, .. } = workload;
+        results.add_remark(format!(
+            "It had only {fleet_size} brokers and {partitions_max} partitions."
+        ));
+    }
+    for (partitions, size) in sizes {
+        let mut record =
+            |name: &str, value| results.record(subject, &format!("fleet.{size}.{name}"), value);
+        measure_size(subject, &env, workload.fleet_size, partitions, &mut record).await?;
+    }
+    Ok(())
+}
+
+async fn measure_size(
+    subject: Subject,
+    env: &Environment,
+    broker_count: i32,
+    partitions: usize,
+    record: &mut impl FnMut(&str, f64),
+) -> Result<()> {
+    let mut cluster = Cluster::start(env, subject, NODES, "").await?;
+    let registered = FakeBrokers::register_in_racks(&mut cluster, 1..=broker_count, RACKS).await?;
+    let brokers = registered.brokers().to_vec();
+    let fleet = BrokerFleet::start(&mut cluster, &brokers).await?;
+    tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+    drop(registered);
+    let first_epoch = leader_epoch(&mut cluster).await?;
+    record("took", create_partitions(&mut cluster, partitions).await?.as_secs_f64());
+    wait_for_catch_up(&mut cluster).await?;
+    tokio::time::sleep(REST_DELAY).await;
+    record("rss", highest(&cluster, process::resident_mb));
+    if subject == Subject::Yakt {
+        record("status", time_status(env, &cluster, "Cluster is healthy").await?);
+    }
+
+    let writer = brokers[0];
+    let failovers = measure_leader_kills(&mut cluster, writer, &[Duration::ZERO]).await?;
+    record("failover", failovers.quantile_ms(1.0));
+    wait_for_catch_up(&mut cluster).await?;
+    tokio::time::sleep(REST_DELAY).await;
+    record("voter", time_empty_voter(&mut cluster).await?.as_secs_f64());
+
+    let one_broker = BTreeSet::from([brokers[1].id.0]);
+    let rack = (1..=broker_count).filter(|id| id % RACKS == 0).collect();
+    for (name, ids) in [("broker", one_broker), ("rack", rack)] {
+        tokio::time::sleep(REST_DELAY).await;
+        let (delay_ms, write_ms) = time_fencing(&mut cluster, &fleet, writer, ids).await?;
+        record(name, delay_ms);
+        record(&format!("{name}.write"), write_ms);
+    }
+    if subject == Subject::Yakt {
+        record("rack.status", time_status(env, &cluster, "fenced").await?);
+    }
+    tokio::time::sleep(REST_DELAY).await;
+    record("peak", highest(&cluster, process::peak_resident_mb));
+    record("fenced", fleet.fenced_count() as f64);
+    record("elections", f64::from(leader_epoch(&mut cluster).await? - first_epoch - 1));
+    Ok(())
+}
+
+fn highest(cluster: &Cluster<'_>, value: fn(u32) -> f64) -> f64 {
+    cluster.nodes.iter().map(|node| value(node.pid())).fold(0.0, f64::max)
+}
+
+async fn leader_epoch(cluster: &mut Cluster<'_>) -> Result<i32> {
+    let leader = cluster.wait_for_leader().await?;
+    Ok(quorum_state(&cluster.nodes[leader].address).await?.leader_epoch)
+}
+
+/// The milliseconds until `yakt status` has printed these words.
+async fn time_status(env: &Environment, cluster: &Cluster<'_>, expected: &str) -> Result<f64> {
+    let node = &cluster.nodes[0];
+    let log = node.properties_path().with_file_name("status");
+    let started_at = Instant::now();
+    let mut status =
+        BackgroundCommand::start(env.yakt_command().args(["status", &node.address]), &log)?;
+    status.wait_for_output(expected).await?;
+    Ok(started_at.elapsed().as_secs_f64() * 1e3)
+}
+
+/// The time from the start of a follower with an empty disk until it has the leader's log.
+async fn time_empty_voter(cluster: &mut Cluster<'_>) -> Result<Duration> {
+    let follower = (cluster.wait_for_leader().await? + 1) % NODES;
+    cluster.replace_disk(follower)?;
+    // The log grows meanwhile, so that the last position of the old disk does not count.
+    tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+    let started_at = Instant::now();
+    cluster.start_node(follower)?;
+    wait_for_catch_up(cluster).await?;
+    Ok(started_at.elapsed())
+}
+
+/// Silences these brokers. Returns the milliseconds from the end of the last session until an observer has seen all of them
+/// fenced, and those of the longest write meanwhile. Both subjects write the new leaders before that record.
+async fn time_fencing(
+    cluster: &mut Cluster<'_>,
+    fleet: &BrokerFleet,
+    writer: Broker,
+    ids: BTreeSet<i32>,
+) -> Result<(f64, f64)> {
+    let leader = cluster.wait_for_leader().await?;
+    let address = &cluster.nodes[leader].address;
+    let mut observer = Observer::follow_log(address, &cluster.id, OBSERVER_ID).await?;
+    let canary = Canary::start(address, Allocate(writer), CANARY_PAUSE, 0).await;
+    let session_end = fleet.silence(&ids) + SESSION_TIMEOUT;
+    let (mut unfenced, mut new_leader_count) = (ids, 0);
+    let mut arrived_at = Instant::now();
+    while !unfenced.is_empty() {
+        let batches = observer.receive_committed_batches().await.context("the observer")?;
+        arrived_at = Instant::now();
+        observer.send_fetch().await?;
+        for bytes in batches {
+            for batch in Batch::split(bytes, CutTail::Refuse)?.iter().filter(|it| !it.is_control())
+            {
+                for record in batch.decode()? {
+                    match record {
+                        Record::PartitionChange(change) if change.leader >= 0 => {
+                            new_leader_count += 1;
+                        }
+                        Record::BrokerRegistrationChange(change) if change.fenced == 1 => {
+                            unfenced.remove(&change.broker_id.0);
+                        }
+                        _ => {}
+                    }
+                }
+            }
+        }
+    }
+    ensure!(new_leader_count > 0, "no partition has a new leader");
+    let longest_write_ms = request_latencies(&canary.stop().await?).quantile_ms(1.0);
+    Ok((signed_delay_ms(session_end, arrived_at), longest_write_ms))
+}
