@@ -208,7 +208,7 @@ fn format_recovery_result(plan: &RecoveryPlan) -> String {
         String::new()
     } else {
         format!(
-            " Never start {} on the old directories again: they can join with empty ones and --cluster-id {cluster}.",
+            " Never start {} on the old directories again: they can join with empty ones, formatted with -t {cluster} --no-initial-controllers.",
             format_ids("controller", others.into_iter())
         )
     };

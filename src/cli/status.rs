@@ -190,6 +190,9 @@ fn format_status(
          replicas out of sync\n"
         );
     }
+    if status.quorum.is_none() && observer.is_none() {
+        text += "Note        Without a leader, these figures are from one controller's copy, and can be outdated.\n";
+    }
     text.extend(details.notes.iter().map(|note| format!("Note        {}\n", escape_line(note))));
     text.extend(observer.map(format_observer_report));
     text.extend(health.moves.iter().map(|moves| format!("Moves       {moves}\n")));
@@ -272,7 +275,7 @@ fn format_leaderless_quorum(voters: &[ProbedVoter]) -> String {
     let unknown_count = voters.iter().filter(|voter| voter.is_unknown).count();
     if answer_count + unknown_count < majority {
         text += "            Start the voters that are down. Only if a majority is lost permanently, use `yakt recover`: \
-                 see docs/recover.md.\n";
+                 see docs/lost-quorum.md.\n";
     } else if answer_count < majority {
         text += "            An unknown voter may be slow or down. Check its host and its link: see docs/troubleshoot.md.\n";
     }
@@ -410,7 +413,9 @@ mod tests {
         let leaderless_status = ClusterStatus::default().with_health(None);
         let text = format_status(&leaderless_status, &StatusDetails::default(), &[]);
         assert!(
-            text.contains("Quorum      no leader\n") && text.contains("metadata writes"),
+            text.contains("Quorum      no leader\n")
+                && text.contains("can be outdated")
+                && text.contains("metadata writes"),
             "{text}"
         );
     }
@@ -429,7 +434,7 @@ mod tests {
                         1  c1:9093  answers
                         2  c2:9093  no answer: refused
                         3  c3:9093  no answer: a\nb
-                        Start the voters that are down. Only if a majority is lost permanently, use `yakt recover`: see docs/recover.md.
+                        Start the voters that are down. Only if a majority is lost permanently, use `yakt recover`: see docs/lost-quorum.md.
         "#]]
         .assert_eq(&format_leaderless_quorum(&voters));
         voters[1].error = Some("it did not answer within 5s".to_owned());

@@ -176,7 +176,7 @@ pub(crate) const REJOIN_ADVICE: &str = "Keep this directory, because it may hold
  --no-initial-controllers, and start it; the leader adds it as a learner and makes it a voter \
  when it has caught up. Do this on one node at a time. If the others have no leader, compare the \
  directories of all with yakt recover. If this node is the only controller, restore its \
- directory from a copy, or start it without the missing entries: yakt accept-loss.";
+ directory from a copy, or start it without the missing entries: yakt accept-loss. See docs/lost-controller.md.";
 
 /// Compares the store with the hard state. The error says what is missing.
 pub(crate) fn check_store_is_current(
