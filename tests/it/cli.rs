@@ -293,7 +293,7 @@ fn accept_loss_restarts_controller_without_quorum_state() {
     let output =
         yakt_command(directory.path(), &["run", "node.properties"]).output().expect("yakt runs");
     let stderr = String::from_utf8_lossy(&output.stderr);
-    assert!(stderr.trim_end().ends_with("yakt accept-loss."), "{stderr}");
+    assert!(stderr.trim_end().ends_with("See docs/lost-controller.md."), "{stderr}");
     let accept = yakt_command(directory.path(), &["accept-loss", "-c", "node.properties"]).output();
     let stdout = successful_stdout(accept.expect("yakt runs"));
     assert!(stdout.starts_with("Node 1 continues with its log"), "{stdout}");
