@@ -5,13 +5,13 @@ import itertools
 import os
 import shutil
 import signal
-import subprocess
 import sys
 import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
+
+from resource_usage import HISTORY_BYTES_DEFAULT, Usage, exceeded_limits, highest, measure
 
 from harness import frames, observer, topic_requests
 from harness.cluster import Cluster, free_address
@@ -19,31 +19,13 @@ from harness.cluster import Cluster, free_address
 FOLDER = Path("target/soak") / str(os.getpid())
 BROKERS, PARTITIONS, NAMES, TOPICS_AT_ONCE = 3, 24, 40, 4
 REPORTS = 20
-MB = 1_000_000
-HISTORY_BYTES_DEFAULT = 1 << 30
-# The limits of "Sizing" in docs/install.md.
-MEMORY_MB_MAX = 256
-OPEN_FILES_MAX = 200
-THREADS_MAX = 40 + (os.cpu_count() or 1)
-
-
-class Usage(NamedTuple):
-    memory_mb: int
-    disk_mb: int
-    open_files: int
-    threads: int
 
 
 def usage(cluster: Cluster, id: int) -> Usage:
     node = cluster.controllers[id]
     if node.exit_status() is not None:
         raise SystemExit(f"node {id} has ended, see {node.log}")
-    process = Path(f"/proc/{node.popen().pid}")
-    status = dict(line.split(":", 1) for line in (process / "status").read_text().splitlines())
-    # It complains of files that are deleted while it counts.
-    disk = subprocess.run(["du", "-sk", cluster.disk(id)], check=False, capture_output=True, text=True).stdout
-    memory_mb, disk_mb = (int(it.split()[0]) * 1024 // MB for it in (status["VmRSS"], disk))
-    return Usage(memory_mb, disk_mb, len(os.listdir(process / "fd")), int(status["Threads"]))
+    return measure(node.popen().pid, cluster.disk(id))
 
 
 def leader_of(cluster: Cluster) -> int:
@@ -110,17 +92,8 @@ def soak(cluster: Cluster, seconds: float, rate: int) -> tuple[Usage, int]:
     return highest(tuple(all_usages)), failed
 
 
-def highest(usages: tuple[Usage, ...]) -> Usage:
-    return Usage(*map(max, zip(*usages, strict=True)))
-
-
 def row(minute: str, count: str, columns: list[str]) -> str:
     return f"{minute:>7} {count:>9} | " + " | ".join(f"{it:>14}" for it in columns)
-
-
-def disk_mb_max(overrides: dict[str, str]) -> float:
-    history = int(overrides.get("yakt.history.retention.bytes", HISTORY_BYTES_DEFAULT))
-    return float("inf") if history < 0 else (2.5 * history + 128 * MB) // MB
 
 
 def main() -> None:
@@ -139,9 +112,7 @@ def main() -> None:
         for id in cluster.controller_addresses:
             cluster.declare_controller(id, {"yakt.log": "warn"} | overrides).start(wait=False)
         most, failed = soak(cluster, args.minutes * 60, args.rate)
-    limits = (MEMORY_MB_MAX, disk_mb_max(overrides), OPEN_FILES_MAX, THREADS_MAX)
-    found = zip(Usage._fields, most, limits, strict=True)
-    problems = [f"{name} reached {value}; the limit is {limit}" for name, value, limit in found if value > limit]
+    problems = exceeded_limits(most, int(overrides.get("yakt.history.retention.bytes", HISTORY_BYTES_DEFAULT)))
     problems += [f"{failed} changes failed"] if failed else []
     if problems:
         raise SystemExit("\n".join([*problems, f"logs and data are in {FOLDER}"]))
