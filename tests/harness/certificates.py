@@ -7,13 +7,13 @@ NAMES = "subjectAltName=DNS:localhost,IP:127.0.0.1"
 
 
 class Authority:
-    """Signs whatever it is asked to, in a folder of its own."""
+    """Signs whatever it is asked to, in a folder of its own. All certificates are valid for `days`."""
 
-    def __init__(self, folder: str):
-        self.folder = folder
+    def __init__(self, folder: str, days: int = 2):
+        self.folder, self.days = folder, str(days)
         os.makedirs(folder, exist_ok=True)
         self.file = os.path.join(folder, "ca.crt")
-        self.run("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN=compat")
+        self.run("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", self.days, "-subj", "/CN=compat")
 
     def run(self, *words: str) -> None:
         """One command of openssl's, whose key and certificate are the authority's."""
@@ -28,7 +28,7 @@ class Authority:
         key = ["-newkey", "rsa:2048", "-nodes", "-keyout", path["key"]]
         self.openssl("req", *key, "-subj", subject, "-out", path["csr"])
         signer = ["-CA", self.file, "-CAkey", os.path.join(self.folder, "ca.key"), "-CAcreateserial"]
-        self.openssl("x509", "-req", "-in", path["csr"], *signer, "-days", "2", "-extfile", path["ext"], "-out", path["crt"])
+        self.openssl("x509", "-req", "-in", path["csr"], *signer, "-days", self.days, "-extfile", path["ext"], "-out", path["crt"])
         with open(path["pem"], "w") as file:
             for part in (path["key"], path["crt"], self.file):
                 file.write(open(part).read())
