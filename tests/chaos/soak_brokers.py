@@ -217,7 +217,7 @@ def main() -> None:
     parser.add_argument("--brokers", action="store_true")
     parser.add_argument("--minutes", type=float, default=90)
     parser.add_argument("--seed", type=int, default=random.randrange(1_000_000))
-    parser.add_argument("--rate", type=int, default=4)
+    parser.add_argument("--rate", type=int, default=6)
     args = parser.parse_args()
     if not 0 < args.minutes < float("inf") or args.rate <= 0:
         parser.error("--minutes and --rate must be above 0")
