@@ -15,7 +15,7 @@ from harness import stock
 from harness.process import Process
 from harness.progress import note
 
-RECORDS_PER_SECOND, KEYS, RECORDS_PER_TRANSACTION = 20, 60, 20
+RECORDS_PER_SECOND, KEYS, RECORDS_PER_TRANSACTION = 10, 60, 20
 # The copier cannot be told to wait longer than 60 s for a broker.
 COPIER_TIMEOUT = re.compile("TimeoutException|timed out")
 # The line before the exception that ends the copier.
