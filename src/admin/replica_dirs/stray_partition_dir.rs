@@ -94,13 +94,33 @@ impl StrayReplica {
 
     /// Gives the directory its original name.
     pub fn restore(&self) -> Result<()> {
+        self.remove_last_index()?;
         rename_durably(&self.directory, &self.original_path())
     }
 
     /// Makes it a replica of another topic.
     pub fn restore_as(&self, topic: &str, topic_id: TopicId) -> Result<()> {
+        self.remove_last_index()?;
         write_topic_id(&self.directory, topic_id)?;
         rename_durably(&self.directory, &self.path_for_topic(topic))
+    }
+
+    /// Makes the broker rebuild the indexes of the last segment, which it does if the offset index is missing
+    /// (`LogLoader.loadSegmentFiles`, 4.3.1).
+    ///
+    /// A broker does not close a stray replica, so these indexes still end in preallocated zeros. After a clean shutdown it
+    /// would take 0 for the newest timestamp, and the next check of the retention would delete the records.
+    fn remove_last_index(&self) -> Result<()> {
+        let remove = || -> io::Result<()> {
+            let Some((offset, _)) = list_segments(&self.directory)?.pop_last() else {
+                return Ok(());
+            };
+            match fs::remove_file(self.directory.join(format!("{offset:020}.index"))) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                result => result.and_then(|()| fs::File::open(&self.directory)?.sync_all()),
+            }
+        };
+        remove().with_context(|| format!("cannot remove an index in {}", self.directory.display()))
     }
 
     /// Whether the broker was stopped while it removed the segments, which it does from the oldest on.
@@ -233,6 +253,24 @@ mod tests {
         for segment in segments {
             fs::remove_file(segment).expect("removed");
             assert!(replica.is_partly_deleted().expect("readable"));
+        }
+    }
+
+    #[test]
+    fn restored_replica_lacks_only_the_offset_index_of_its_last_segment() {
+        for topic in ["a", "b"] {
+            let root = tempfile::tempdir().expect("a directory");
+            let directory = root.path().join(format!("a-0.{DIGITS}-stray"));
+            fs::create_dir(&directory).expect("made");
+            let names = [(0, "log"), (0, "index"), (7, "log"), (7, "index")]
+                .map(|(offset, extension)| format!("{offset:020}.{extension}"));
+            names.iter().for_each(|name| fs::write(directory.join(name), "x").expect("written"));
+            let stray = StrayReplica::read(&directory).expect("readable").expect("a stray");
+            let result =
+                if topic == "a" { stray.restore() } else { stray.restore_as(topic, Uuid::max()) };
+            result.expect("restored");
+            let exist = names.map(|name| root.path().join(format!("{topic}-0/{name}")).exists());
+            assert_eq!(exist, [true, true, true, false]);
         }
     }
 
