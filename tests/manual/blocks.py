@@ -18,6 +18,7 @@ A mark without a block of its own does something that the page describes in word
     <!-- run printed: c1: WORD -->      runs the command that begins with WORD in the output of the host's first server
     <!-- start printed: c1: WORD -->    the same for a server
     <!-- stop: c1 -->                   stops the servers and the services of the host, the last one first
+    <!-- steps of: PAGE.md#SECTION -->  runs the numbered steps of a linked procedure, with the marks inside them
     <!-- write records: b1 orders -->   writes numbered records with acks=all; it creates a topic that does not exist
     <!-- count records: b1 orders -->   fails unless the topic has all records that were written to it
 
@@ -31,7 +32,7 @@ A page begins with new hosts, unless it continues another page:
 
 Pages that continue the same page do not see each other's changes. In the output, … stands for any text or any lines.
 Commands run in /root. All hosts share their variables, and the folder $SHARED. They have `sudo`, `systemctl` and `journalctl`
-for the services yakt and kafka, `ssh` and `scp`; stand_ins.py says what these imitate. In `--confirm CODE`, the runner puts
+for the services yakt, kafka and nginx, `ssh` and `scp`; stand_ins.py says what these imitate. In `--confirm CODE`, the runner puts
 the code that was printed last. A mark can call `prepare`, which has the longer preparations that no page shows.
 """
 
@@ -43,7 +44,7 @@ RUN = ("run", "run in turn", "run together")
 PRINTED = ("run printed", "start printed")
 RECORDS = ("write records", "count records")
 NOT_RUN_HERE = ("not run", "run by", "example")
-WITHOUT_BLOCK = ("then", "stop", "continues", "continued from here", *PRINTED, *RECORDS)
+WITHOUT_BLOCK = ("then", "stop", "steps of", "continues", "continued from here", *PRINTED, *RECORDS)
 KINDS = (*RUN, "start", "file", "append", *NOT_RUN_HERE, *WITHOUT_BLOCK)
 MARK = re.compile(rf"^\s*<!-- ({'|'.join(KINDS)})(?:: (.*))? -->$")
 HOST = re.compile(r"[a-z]+[0-9]+")
@@ -71,6 +72,10 @@ class Block:
     argument: str
     text: list[str]
     margin: int = 0
+
+    @property
+    def is_in_list(self) -> bool:
+        return self.margin > (4 if self.text else 0)
 
     @property
     def place(self) -> str:
@@ -113,6 +118,7 @@ def read(page: Path) -> list[Block]:
             kind, rest = found.groups("")
             if kind in WITHOUT_BLOCK:
                 blocks.append(block(page, number + 1, kind, rest, []))
+                blocks[-1].margin = len(line) - len(line.lstrip())
             else:
                 mark = (kind, rest)
             number += 1
@@ -153,7 +159,7 @@ def dedented(lines: list[str]) -> list[str]:
 
 
 def block(page: Path, line: int, kind: str, rest: str, text: list[str]) -> Block:
-    if kind in (*NOT_RUN_HERE, "continues"):
+    if kind in (*NOT_RUN_HERE, "steps of", "continues"):
         return Block(page, line, kind, [], rest, text)
     if kind in ("then", *PRINTED):
         names, _, command = rest.partition(": ")

@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from stand_ins import Service
+from stand_ins import UNITS, Service
 
 from harness.process import Process
 
@@ -106,7 +106,7 @@ class Host:
         ]
         self.plain(" && ".join(setup))
         (network.folder / f"{name}.pid").write_text(str(self.anchor.pid))
-        self.services = {unit: Service(network.folder, name, unit) for unit in ("kafka", "yakt")}
+        self.services = {unit: Service(network.folder, name, unit) for unit in UNITS}
 
     def is_apart(self) -> bool:
         own, its = (os.readlink(f"/proc/{pid}/ns/uts") for pid in ("self", self.anchor.pid))

@@ -45,9 +45,25 @@ def steps(wanted: list[str]) -> list[blocks.Block]:
         for block in blocks.read(path_of(name)):
             if block.kind == "continued from here" and name != wanted[-1]:
                 break
-            if block.hosts:
+            if block.kind == "steps of":
+                found += numbered_steps(block.argument)
+            elif block.hosts:
                 found.append(block)
     return found
+
+
+def numbered_steps(link: str) -> list[blocks.Block]:
+    """What runs in the lists of the section PAGE.md#SECTION."""
+    name, _, anchor = link.partition("#")
+    page = path_of(name)
+    section = ""
+    numbers = set()
+    for number, line in enumerate(page.read_text().splitlines(), 1):
+        if line.startswith("#"):
+            section = re.sub(r"[^\w -]", "", line.lower()).strip().replace(" ", "-")
+        elif section == anchor:
+            numbers.add(number)
+    return [it for it in blocks.read(page) if it.line in numbers and it.hosts and it.is_in_list]
 
 
 def wrong_marks(name: str) -> list[str]:
@@ -65,7 +81,9 @@ def wrong_marks(name: str) -> list[str]:
             found.append(f'{block.place}: the block is not run, but its section does not say "not tested" or "not run"')
         elif block.kind == "run by" and not names_a_suite(block.argument):
             found.append(f"{block.place}: {block.argument} is not a suite")
-        elif not block.hosts and block.kind not in (*blocks.NOT_RUN_HERE, "continues", "continued from here"):
+        elif block.kind == "steps of" and not numbered_steps(block.argument):
+            found.append(f"{block.place}: {block.argument} has no steps that run")
+        elif not block.hosts and block.kind not in (*blocks.NOT_RUN_HERE, "steps of", "continues", "continued from here"):
             found.append(f"{block.place}: the mark names no host")
     return [f"{it} (tests/manual/blocks.py)" for it in found]
 

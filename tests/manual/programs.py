@@ -10,6 +10,8 @@ import stand_ins
 HERE = Path(__file__).resolve().parent
 REPOSITORY = HERE.parents[1]
 RECORDS = f"{REPOSITORY}/target/compat/venv/bin/python -B {HERE}/records.py"
+# scripts/suites/manual extracts packages there.
+DEBIAN = REPOSITORY / "target" / "manual" / "debian"
 TOOLS = {
     "kafka-acls": "org.apache.kafka.tools.AclCommand",
     "kafka-cluster": "org.apache.kafka.tools.ClusterTool",
@@ -53,6 +55,9 @@ def install_programs(folder: Path, yakt: Path) -> str:
         )
     for name in stand_ins.COMMANDS:
         write_script(place / name, f'exec {sys.executable} -BS {HERE}/stand_ins.py {folder} {name} "$@"')
+    for program in ("sbin/nginx", "bin/rsync"):
+        libraries = f"$(echo {DEBIAN}/usr/lib/*-linux-gnu)"
+        write_script(place / Path(program).name, f'LD_LIBRARY_PATH={libraries} exec {DEBIAN}/usr/{program} "$@"')
     write_script(place / "kafka-server-stop.sh", "exec systemctl stop kafka")
     return f"{place}:/usr/sbin:/usr/bin:/sbin:/bin"
 

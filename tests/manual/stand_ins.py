@@ -4,7 +4,9 @@
     systemctl    start, stop, restart, reload, kill, is-active, enable and disable, for yakt and kafka. The service yakt runs
                  the command of packaging/yakt.service with /etc/default/yakt, and its start waits for the node's notification.
                  The service kafka runs the host's last kafka-server-start.sh, or else /etc/kafka/broker.properties.
-                 A service that fails is not restarted.
+                 A service that fails is not restarted. The service nginx runs in one process. The start of a unit in
+                 /etc/systemd/system runs its ExecStart once, and a timer never fires.
+    deb-systemd-invoke  is systemctl, for the scripts of the package.
     journalctl   prints the log of the service that -u names, and ignores other options.
     ssh, scp     reach the other hosts.
 
@@ -13,6 +15,7 @@ scripts/package --test runs the real unit under systemd.
 
 import contextlib
 import os
+import re
 import select
 import signal
 import socket
@@ -22,13 +25,15 @@ import tempfile
 import time
 from pathlib import Path
 
-COMMANDS = ("sudo", "systemctl", "journalctl", "ssh", "scp")
+COMMANDS = ("sudo", "systemctl", "deb-systemd-invoke", "journalctl", "ssh", "scp")
 # After this time systemd kills a service that does not stop.
 STOP_SECONDS = 90
 UNITS = {
     "yakt": "yakt run /etc/yakt/controller.properties",
     "kafka": "kafka-server-start.sh /etc/kafka/broker.properties",
+    "nginx": "nginx -g 'daemon off; master_process off;'",
 }
+OWN_UNITS = Path("/etc/systemd/system")
 INACTIVE = 3
 
 
@@ -101,11 +106,26 @@ def service(folder: Path, name: str) -> Service:
     return Service(folder, socket.gethostname(), unit)
 
 
+def run_once(file: Path) -> None:
+    """Runs a service of the type oneshot. The yakt on PATH stands for that of the package."""
+    command = re.findall(r"^ExecStart=(?:/usr/bin/)?(.*)", file.read_text(), re.MULTILINE)[0]
+    os.execvpe("sh", ["sh", "-c", f"cd /; {command}"], {"PATH": os.environ["PATH"]})
+
+
 def systemctl(folder: Path, words: list[str]) -> None:
     verb = next(it for it in words if not it.startswith("-"))
     if verb == "daemon-reload":
         return
-    unit = service(folder, [it for it in words if not it.startswith("-")][-1])
+    name = [it for it in words if not it.startswith("-")][-1]
+    if name.endswith(".timer") and all((OWN_UNITS / name).with_suffix(it).exists() for it in (".timer", ".service")):
+        return
+    if verb == "start" and name not in UNITS and (OWN_UNITS / f"{name}.service").exists():
+        run_once(OWN_UNITS / f"{name}.service")
+    unit = service(folder, name)
+    if verb == "try-restart":
+        if not unit.is_active():
+            return
+        verb = "restart"
     if verb in ("enable", "disable"):
         if "--now" not in words:
             return
@@ -152,7 +172,7 @@ def main(folder: Path, name: str, words: list[str]) -> None:
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     if name == "sudo":
         os.execvp("env", ["env", *(words[2:] if words[0] == "-u" else words)])
-    elif name == "systemctl":
+    elif name in ("systemctl", "deb-systemd-invoke"):
         systemctl(folder, words)
     elif name == "journalctl":
         os.execvp("cat", ["cat", "/dev/null", *service(folder, words[words.index("-u") + 1]).logs()])
