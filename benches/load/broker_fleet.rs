@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, sleep, timeout};
 
 use crate::fake_brokers::{Broker, HEARTBEAT_INTERVAL};
-use crate::observer::{LogPosition, MAX_BYTES, fetch_request, metadata_partition};
+use crate::observer::{LogPosition, fetch_request, metadata_partition};
 
 /// A stock broker waits half of its session for the response to a heartbeat.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(4_500);
@@ -27,13 +27,15 @@ const FETCH_TIMEOUT: Duration = Duration::from_millis(2_500);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The shortest time between two fetches of a broker. All brokers share the cores of the controllers.
 const FETCH_INTERVAL_MIN: Duration = Duration::from_millis(250);
+/// A response has one batch, or several up to this size.
+const FETCH_BYTES_MAX: i32 = 64 * 1024;
 /// All brokers together read no more than this on average: 1 Gbit/s.
 const BYTES_PER_SECOND_MAX: f64 = 125e6;
 
 /// Running brokers. Dropping the fleet stops them.
 pub(crate) struct BrokerFleet {
     state: Arc<FleetState>,
-    _threads: [oneshot::Sender<()>; 2],
+    threads: Vec<oneshot::Sender<()>>,
 }
 
 struct FleetState {
@@ -41,7 +43,6 @@ struct FleetState {
     nodes: Vec<(i32, String)>,
     cluster_id: StrBytes,
     started_at: Instant,
-    first_position: LogPosition,
     brokers: Vec<BrokerState>,
 }
 
@@ -58,10 +59,9 @@ struct BrokerState {
 }
 
 impl BrokerFleet {
-    /// Runs these brokers, which are registered and unfenced.
+    /// Sends the heartbeats of these brokers, which are registered and unfenced.
     pub(crate) async fn start(cluster: &mut Cluster<'_>, brokers: &[Broker]) -> Result<Self> {
         let leader = cluster.wait_for_leader().await?;
-        let quorum = quorum_state(&cluster.nodes[leader].address).await?;
         let broker_state = |broker: &Broker| BrokerState {
             broker: *broker,
             leader: leader.into(),
@@ -74,16 +74,25 @@ impl BrokerFleet {
             nodes: cluster.nodes.iter().map(|node| (node.id(), node.address.clone())).collect(),
             cluster_id: StrBytes::from_string(cluster.id.clone()),
             started_at: Instant::now(),
-            first_position: LogPosition {
-                leader_epoch: quorum.leader_epoch,
-                offset: quorum.high_watermark,
-                last_epoch: quorum.leader_epoch,
-                high_watermark: quorum.high_watermark,
-            },
             brokers: brokers.iter().map(broker_state).collect(),
         });
-        let threads = [spawn_thread(&state, send_heartbeats), spawn_thread(&state, follow_log)];
-        Ok(Self { state, _threads: threads })
+        let threads = vec![spawn_thread(&state, send_heartbeats)];
+        Ok(Self { state, threads })
+    }
+
+    /// Lets all brokers follow the log from its present end on.
+    pub(crate) async fn follow_log(&mut self, cluster: &mut Cluster<'_>) -> Result<()> {
+        let leader = cluster.wait_for_leader().await?;
+        let quorum = quorum_state(&cluster.nodes[leader].address).await?;
+        let position = LogPosition {
+            leader_epoch: quorum.leader_epoch,
+            offset: quorum.high_watermark,
+            last_epoch: quorum.leader_epoch,
+            high_watermark: quorum.high_watermark,
+        };
+        let task = move |fleet, index| follow_log(fleet, index, position);
+        self.threads.push(spawn_thread(&self.state, task));
+        Ok(())
     }
 
     /// Makes these brokers send nothing more. Returns when the last of them has sent its last heartbeat.
@@ -105,7 +114,7 @@ impl BrokerFleet {
 /// Runs a task for each broker on a new thread, until the result is dropped. They begin evenly within one heartbeat interval.
 fn spawn_thread<F: Future<Output = ()> + Send + 'static>(
     state: &Arc<FleetState>,
-    task: fn(Arc<FleetState>, usize) -> F,
+    task: impl Fn(Arc<FleetState>, usize) -> F + Send + 'static,
 ) -> oneshot::Sender<()> {
     let (stop_sender, stop_receiver) = oneshot::channel();
     let state = Arc::clone(state);
@@ -169,9 +178,9 @@ async fn send_heartbeats(fleet: Arc<FleetState>, index: usize) {
     }
 }
 
-async fn follow_log(fleet: Arc<FleetState>, index: usize) {
+async fn follow_log(fleet: Arc<FleetState>, index: usize, mut position: LogPosition) {
     let state = &fleet.brokers[index];
-    let (mut node, mut position) = (state.leader.load(Relaxed), fleet.first_position);
+    let mut node = state.leader.load(Relaxed);
     loop {
         if let Ok(leader) = follow_node(&fleet, state, node, &mut position).await {
             node = leader;
@@ -193,7 +202,8 @@ async fn follow_node(
     loop {
         state.wait_forever_if_silent().await;
         let started_at = Instant::now();
-        let request = fetch_request(&fleet.cluster_id, state.broker.id.0, *position, MAX_BYTES);
+        let request =
+            fetch_request(&fleet.cluster_id, state.broker.id.0, *position, FETCH_BYTES_MAX);
         let response = timeout(FETCH_TIMEOUT, client.call_api(&request)).await??;
         let partition = metadata_partition(response)?;
         if partition.error_code != 0 {

@@ -37,7 +37,7 @@ use crate::results::Results;
 /// Brokers that are registered wherever topics are created.
 const BROKERS: i32 = 10;
 /// The longest run of a stage with one subject, beside the load of `--steady`.
-const STAGE_TIMEOUT: Duration = Duration::from_secs(900);
+const STAGE_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 /// One part of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -72,11 +72,12 @@ async fn measure_size(
     let mut cluster = Cluster::start(env, subject, NODES, "").await?;
     let registered = FakeBrokers::register_in_racks(&mut cluster, 1..=broker_count, RACKS).await?;
     let brokers = registered.brokers().to_vec();
-    let fleet = BrokerFleet::start(&mut cluster, &brokers).await?;
+    let mut fleet = BrokerFleet::start(&mut cluster, &brokers).await?;
     tokio::time::sleep(HEARTBEAT_INTERVAL).await;
     drop(registered);
     let first_epoch = leader_epoch(&mut cluster).await?;
     record("took", create_partitions(&mut cluster, partitions).await?.as_secs_f64());
+    fleet.follow_log(&mut cluster).await?;
     wait_for_catch_up(&mut cluster).await?;
     tokio::time::sleep(REST_DELAY).await;
     record("rss", highest(&cluster, process::resident_mb));

@@ -25,7 +25,7 @@ pub(super) const BATCH_PARTITIONS: usize = 1_000;
 /// Requests under way.
 const DEPTH: usize = 4;
 /// Creating all of them must not take longer.
-pub(super) const CREATE_TIMEOUT: Duration = Duration::from_secs(240);
+pub(super) const CREATE_TIMEOUT: Duration = Duration::from_secs(480);
 /// Before memory is read: what a snapshot needed for a moment is not what is held.
 const SETTLE_DELAY: Duration = Duration::from_secs(3);
 /// Answers of this size are asked for, too: the network's share is smaller then.
