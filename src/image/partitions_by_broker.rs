@@ -26,7 +26,21 @@ pub(super) struct BrokerPartitions {
     pub(super) replica_count: u32,
     /// Number of partitions that it leads.
     pub(super) leader_count: u32,
-    position_pages: Arc<Vec<(u16, Arc<PositionPage>)>>,
+    position_pages: Arc<PositionPages>,
+}
+
+/// Pages with their numbers, in order. New partitions go into the last one, whose change copies no other.
+#[derive(Clone)]
+struct PositionPages {
+    /// None of these is empty.
+    earlier: Arc<Vec<(u16, Arc<PositionPage>)>>,
+    last: (u16, PositionPage),
+}
+
+impl Default for PositionPages {
+    fn default() -> Self {
+        Self { earlier: Arc::default(), last: (0, PositionPage::List(Vec::new())) }
+    }
 }
 
 #[derive(Clone)]
@@ -65,8 +79,11 @@ impl BrokerPartitions {
     pub(super) fn slots(&self, from: u32) -> impl Iterator<Item = u32> + use<'_> {
         let first_page = (from >> 16) as u16;
         let low_bits = from as u16;
-        let start = self.position_pages.partition_point(|(page, _)| *page < first_page);
-        self.position_pages[start..].iter().flat_map(move |(page, slots)| {
+        let PositionPages { earlier, last } = &*self.position_pages;
+        let start = earlier.partition_point(|(page, _)| *page < first_page);
+        let earlier = earlier[start..].iter().map(|(page, slots)| (page, &**slots));
+        let last = (last.0 >= first_page).then_some((&last.0, &last.1));
+        earlier.chain(last).flat_map(move |(page, slots)| {
             let base = u32::from(*page) << 16;
             let start_low = if *page == first_page { low_bits } else { 0 };
             slots.iter_from(start_low).map(move |low_bits| base | u32::from(low_bits))
@@ -76,7 +93,16 @@ impl BrokerPartitions {
     /// Adds a position; does nothing if it exists.
     pub(super) fn insert(&mut self, slot: u32) {
         let (high_bits, low_bits) = ((slot >> 16) as u16, slot as u16);
-        let pages = Arc::make_mut(&mut self.position_pages);
+        let PositionPages { earlier, last } = Arc::make_mut(&mut self.position_pages);
+        if high_bits > last.0 {
+            let (number, page) =
+                std::mem::replace(last, (high_bits, PositionPage::List(Vec::new())));
+            Arc::make_mut(earlier).extend((!page.is_empty()).then(|| (number, Arc::new(page))));
+        }
+        if high_bits == last.0 {
+            return last.1.insert(low_bits);
+        }
+        let pages = Arc::make_mut(earlier);
         match pages.binary_search_by_key(&high_bits, |(page, _)| *page) {
             Ok(index) => Arc::make_mut(&mut pages[index].1).insert(low_bits),
             Err(index) => {
@@ -88,7 +114,11 @@ impl BrokerPartitions {
     /// Removes a position; does nothing if it is missing.
     pub(super) fn remove(&mut self, slot: u32) {
         let (high_bits, low_bits) = ((slot >> 16) as u16, slot as u16);
-        let pages = Arc::make_mut(&mut self.position_pages);
+        let PositionPages { earlier, last } = Arc::make_mut(&mut self.position_pages);
+        if high_bits == last.0 {
+            return last.1.remove(low_bits);
+        }
+        let pages = Arc::make_mut(earlier);
         if let Ok(index) = pages.binary_search_by_key(&high_bits, |(page, _)| *page) {
             let page = Arc::make_mut(&mut pages[index].1);
             page.remove(low_bits);
@@ -182,16 +212,18 @@ mod tests {
             expected.remove(&slot);
         }
         assert!(partitions.slots(0).eq(expected.iter().copied()));
-        assert!(partitions.slots(70_001).eq(expected.range(70_001..).copied()));
+        for from in [70_001, 196_609, 199_999, 262_144] {
+            assert!(partitions.slots(from).eq(expected.range(from..).copied()), "{from}");
+        }
         (0..200_000).for_each(|slot| partitions.remove(slot));
-        assert!(partitions.position_pages.is_empty());
+        assert!(partitions.position_pages.earlier.is_empty() && partitions.slots(0).count() == 0);
     }
 
     #[test]
     fn full_page_becomes_bitmap() {
         let mut partitions = BrokerPartitions::default();
         (0..10_000).for_each(|slot| partitions.insert(slot));
-        assert!(matches!(*partitions.position_pages[0].1, PositionPage::Bits(_)));
+        assert!(matches!(partitions.position_pages.last.1, PositionPage::Bits(_)));
         for from in [0, 63, 64, 65, 9_990, 10_000] {
             assert!(partitions.slots(from).eq(from..10_000));
         }
