@@ -35,7 +35,9 @@ use crate::locks::lock;
 use crate::metrics::Metrics;
 use crate::rules::Caller;
 use crate::rules::client_endpoints::voter_address;
-use crate::rules::health::{self, ClusterHealth, NodeCondition, NodeReport, RecentEvents};
+use crate::rules::health::{
+    self, ClusterHealth, NodeCondition, NodeReport, PartitionProblems, RecentEvents,
+};
 use crate::rules::policy::PolicyCache;
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, Ticks};
@@ -127,6 +129,8 @@ struct HealthState {
     leader_since: Option<(Epoch, Ticks)>,
     /// What the log has shown lately.
     events: Arc<RecentEvents>,
+    /// The last long scan of the partitions, if it found problems, and when it ended.
+    partition_scan: Option<(Ticks, Arc<PartitionProblems>)>,
 }
 
 impl HealthState {

@@ -42,6 +42,7 @@ pub use evaluation::{
 };
 pub(crate) use node_reports::{NodeReport, unreported_voters};
 pub use partition_problems::FailedLogDirs;
+pub(crate) use partition_problems::PartitionProblems;
 use partition_problems::failed_dirs_hint;
 use problem_kinds::KINDS;
 pub use problem_kinds::known_problems;

@@ -271,19 +271,22 @@ pub(super) fn offline_replicas<'a>(
     image: &'a Image,
     partition: PartitionView<'a>,
 ) -> impl Iterator<Item = (BrokerId, Uuid)> + 'a {
-    let candidates = if partition.is_under_replicated() || partition.leader().is_none() {
-        partition.replica_count()
-    } else {
-        0
-    };
-    (0..candidates).filter_map(move |index| {
-        let id = partition.replicas()[index];
-        let directory =
-            *partition.directories().get(index).filter(|id| **id != directory::REPLACED)?;
-        image
-            .broker(id)
-            .filter(|broker| broker.is_active() && !is_online(broker, directory))
-            .map(|_| (id, directory))
+    offline_replicas_among(partition, |id| image.broker(id).filter(|broker| broker.is_active()))
+}
+
+/// The same with a look-up of the running brokers, for scans of many partitions.
+pub(super) fn offline_replicas_among<'a>(
+    partition: PartitionView<'a>,
+    active_broker: impl Fn(BrokerId) -> Option<&'a BrokerRegistration> + Copy + 'a,
+) -> impl Iterator<Item = (BrokerId, Uuid)> + 'a {
+    let is_affected = partition.is_under_replicated() || partition.leader().is_none();
+    let lists = is_affected.then(|| (partition.replicas(), partition.directories()));
+    lists.into_iter().flat_map(move |(replicas, directories)| {
+        (0..replicas.len()).filter_map(move |index| {
+            let directory = *directories.get(index).filter(|id| **id != directory::REPLACED)?;
+            let broker = active_broker(replicas[index])?;
+            (!is_online(broker, directory)).then_some((broker.id, directory))
+        })
     })
 }
 

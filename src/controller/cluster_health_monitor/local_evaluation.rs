@@ -3,18 +3,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{AGE_MS_MAX, HealthMonitor};
+use super::{AGE_MS_MAX, EXCHANGE_INTERVAL, HealthMonitor};
 use crate::build_info::RELEASE_AND_COMMIT;
 use crate::controller::read_context::view;
 use crate::feed::PublishedState;
 use crate::locks::lock;
-use crate::rules::Caller;
 use crate::rules::health::{
     self, BrokerEvidence, ClusterCondition, ClusterHealth, NodeCondition, NodeReport,
+    PartitionProblems,
 };
 use crate::rules::moves::intent::MoveIntent;
 use crate::rules::moves::summary::OperationKind;
 use crate::rules::policy::TopicPolicy;
+use crate::rules::{Caller, ReadContext};
+
+/// From this number of partitions on, a scan takes too long to repeat it for each report and each question.
+const SHARED_SCAN_PARTITIONS_MIN: usize = 500_000;
 
 impl HealthMonitor {
     /// The health as far as this node knows it.
@@ -56,7 +60,11 @@ impl HealthMonitor {
             now: self.clock.now(),
             leading_ms,
         };
-        let evidence = BrokerEvidence { events, ..self.evidence_of_leader(&published_state) };
+        let evidence = BrokerEvidence {
+            events,
+            partition_problems: self.shared_partition_scan(&cluster.view),
+            ..self.evidence_of_leader(&published_state)
+        };
         let mut health = health::evaluate_with_evidence(&cluster, &evidence);
         health.add_findings(&reports);
         health.add_unreported_controllers(unreported_voters);
@@ -76,6 +84,26 @@ impl HealthMonitor {
         }
         health.require_leaders_view();
         self.with_policy_problems(health)
+    }
+
+    /// The problems of the partitions of a large cluster, which can be one exchange old. A scan without problems is never reused,
+    /// so a healthy result is always fresh.
+    fn shared_partition_scan(&self, view: &ReadContext<'_>) -> Option<Arc<PartitionProblems>> {
+        let last_scan = lock(&self.state).partition_scan.take();
+        if view.image.counts().partitions < SHARED_SCAN_PARTITIONS_MIN
+            || !PartitionProblems::may_exist_in_image(view.image)
+        {
+            return None;
+        }
+        let age_ms_max = EXCHANGE_INTERVAL.as_millis() as i64;
+        let last_scan = last_scan.filter(|it| self.clock.ticks().ms_since(it.0) < age_ms_max);
+        let (time, problems) = last_scan.unwrap_or_else(|| {
+            let problems = Arc::new(PartitionProblems::from_context(view));
+            (self.clock.ticks(), problems)
+        });
+        lock(&self.state).partition_scan =
+            (!problems.is_empty()).then(|| (time, Arc::clone(&problems)));
+        Some(problems)
     }
 
     /// What the connections of the brokers show. Only the leader has them.

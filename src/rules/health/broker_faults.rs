@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::evaluation::BROKER_FETCH_TIMEOUT_MS;
-use super::partition_problems::ReplicationLink;
+use super::partition_problems::{PartitionProblems, ReplicationLink};
 use super::recent_events::RecentEvents;
 use super::{ClusterCondition, is_observer};
 use crate::ids::{BrokerId, Millis};
@@ -26,6 +26,8 @@ const HEARTBEAT_DELAY_MS_MAX: Millis = 1_000;
 pub(crate) struct BrokerEvidence {
     /// What the log has shown.
     pub(crate) events: Arc<RecentEvents>,
+    /// A recent scan of the partitions; `None`: the evaluation scans them.
+    pub(crate) partition_problems: Option<Arc<PartitionProblems>>,
     /// The time of the newest heartbeat of each broker.
     pub(crate) heartbeat_times: BTreeMap<BrokerId, Millis>,
     /// Whether brokers send their heartbeats to this node, so that a missing one means something.

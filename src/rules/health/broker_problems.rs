@@ -120,7 +120,8 @@ impl<'a> BrokerProblems<'a> {
             "runs, but is at fault: see its own problem.",
             "run, but are at fault: see their own problems.",
         ));
-        sentences.extend(self.advice_for_absent(missing.absent_brokers.iter().copied()));
+        let absent_brokers: BTreeSet<_> = missing.absent_brokers.iter().copied().collect();
+        sentences.extend(self.advice_for_absent(absent_brokers.into_iter()));
         if !broken_links.is_empty() {
             sentences.push(format!(
                 "Replication fails between brokers that run: {}. Check the network between them, their disks and their load.",

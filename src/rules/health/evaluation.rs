@@ -74,11 +74,13 @@ pub(crate) fn evaluate_with_evidence(
     let quorum = cluster.view.quorum;
     let node_id = quorum.node_id;
     let is_complete = quorum.active;
-    let partitions = PartitionProblems::from_context(&cluster.view);
+    let partitions = evidence.partition_problems.clone();
+    let partitions =
+        partitions.unwrap_or_else(|| PartitionProblems::from_context(&cluster.view).into());
     let mut problems = find_problems(cluster, &partitions);
     problems.extend(BrokerProblems::find(cluster, &partitions, evidence));
     problems.sort_by_key(|problem| KINDS.iter().position(|kind| kind.name == problem.name));
-    let failed_dirs = partitions.failed_dirs;
+    let failed_dirs = partitions.failed_dirs.clone();
     let mut health = ClusterHealth { node_id, is_complete, problems, moves: None, failed_dirs };
     health.add_log_dir_paths(&BTreeMap::new());
     health

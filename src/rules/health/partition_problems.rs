@@ -3,10 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hashbrown::{HashMap, HashSet};
+use rustc_hash::FxBuildHasher;
+
 use crate::ids::{BrokerId, Uuid, base64, directory};
 use crate::image::{Image, PartitionView};
 use crate::rules::ReadContext;
-use crate::rules::leader_eligibility::offline_replicas;
+use crate::rules::leader_eligibility::offline_replicas_among;
 use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 use crate::rules::offline_partitions::awaited_brokers;
 use crate::text_escaping::escape_line;
@@ -21,7 +24,7 @@ pub(super) type ReplicationLink = (BrokerId, BrokerId);
 
 /// The partitions with problems, counted.
 #[derive(Default)]
-pub(super) struct PartitionProblems {
+pub(crate) struct PartitionProblems {
     /// They have no leader.
     pub(super) offline_partitions: NamedPartitions,
     /// The number of offline partitions that wait for each broker.
@@ -38,7 +41,7 @@ pub(super) struct PartitionProblems {
 pub(super) struct MissingReplicas {
     pub(super) partitions: NamedPartitions,
     /// The brokers that are fenced, shutting down or not registered.
-    pub(super) absent_brokers: BTreeSet<BrokerId>,
+    pub(super) absent_brokers: HashSet<BrokerId, FxBuildHasher>,
     pub(super) brokers_with_failed_dirs: BTreeSet<BrokerId>,
     /// The other brokers, each with the leaders that it does not keep up with.
     pub(super) links: BTreeSet<ReplicationLink>,
@@ -53,31 +56,45 @@ pub(super) struct NamedPartitions {
 
 impl PartitionProblems {
     /// Whether the counters of the image show any.
-    pub(super) fn may_exist_in_image(image: &Image) -> bool {
+    pub(crate) fn may_exist_in_image(image: &Image) -> bool {
         image.counts().leaderless > 0 || image.counts().under_replicated > 0
     }
 
-    /// Looks at all partitions if any has a problem. That takes some 20 ms for a million of them.
-    pub(super) fn from_context(view: &ReadContext<'_>) -> Self {
+    /// Whether no partition is offline or lacks a replica.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.offline_partitions.count + self.under_replicated.partitions.count == 0
+    }
+
+    /// Looks at all partitions if any has a problem.
+    pub(crate) fn from_context(view: &ReadContext<'_>) -> Self {
         let mut problems = Self::default();
         if !Self::may_exist_in_image(view.image) {
             return problems;
         }
         let min_isrs = MinIsrLookup::of(view);
+        let active_brokers = view.image.brokers().filter(|broker| broker.is_active());
+        let active_brokers: HashMap<_, _, FxBuildHasher> =
+            active_brokers.map(|it| (it.id, it)).collect();
+        let active_broker = |id| active_brokers.get(&id).copied();
+        let mut failed_brokers = Vec::new();
         for partition in view.image.partitions() {
-            if partition.leader().is_none() {
+            let leader = partition.leader();
+            if leader.is_none() {
                 problems.offline_partitions.add(partition);
                 for broker in awaited_brokers(view, partition) {
                     *problems.awaited_brokers.entry(broker).or_default() += 1;
                 }
             }
-            for (broker, id) in offline_replicas(view.image, partition) {
+            failed_brokers.clear();
+            for (broker, id) in offline_replicas_among(partition, active_broker) {
                 problems.failed_dirs.entry(broker).or_default().insert(id);
+                failed_brokers.push(broker);
             }
             if partition.is_under_replicated() {
-                problems.under_replicated.add(partition);
-                if partition.leader().is_some() && is_under_min_isr(partition, &min_isrs) {
-                    problems.under_min_isr.add(partition);
+                let is_active = |id| active_brokers.contains_key(&id);
+                problems.under_replicated.add(partition, is_active, &failed_brokers);
+                if leader.is_some() && is_under_min_isr(partition, &min_isrs) {
+                    problems.under_min_isr.add(partition, is_active, &failed_brokers);
                 }
             }
         }
@@ -114,15 +131,19 @@ fn is_under_min_isr(partition: PartitionView<'_>, min_isrs: &MinIsrLookup<'_>) -
 }
 
 impl MissingReplicas {
-    fn add(&mut self, partition: PartitionView<'_>) {
+    fn add(
+        &mut self,
+        partition: PartitionView<'_>,
+        is_active: impl Fn(BrokerId) -> bool,
+        failed_brokers: &[BrokerId],
+    ) {
         self.partitions.add(partition);
-        let image = partition.image();
-        let is_missing =
-            |id: &BrokerId| !partition.is_in_sync(*id) && !partition.adding().contains(id);
+        let isr = partition.isr();
+        let is_missing = |id: &BrokerId| !isr.contains(id) && !partition.adding().contains(id);
         for id in partition.replicas().iter().copied().filter(is_missing) {
-            if image.broker(id).is_none_or(|broker| !broker.is_active()) {
+            if !is_active(id) {
                 self.absent_brokers.insert(id);
-            } else if offline_replicas(image, partition).any(|(broker, _)| broker == id) {
+            } else if failed_brokers.contains(&id) {
                 self.brokers_with_failed_dirs.insert(id);
             } else {
                 self.links.extend(partition.leader().map(|leader| (leader, id)));
