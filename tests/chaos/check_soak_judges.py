@@ -44,7 +44,8 @@ def record_cases() -> Iterator[Case]:
     yield "a record without an acknowledgement", judged(acknowledged=without_one), None
     yield "a lost record", judged(consumed=without_one, copied=without_one), "4 to 4) were acknowledged and not consumed"
     yield "a record that is written twice", judged(consumed=[*VALID, (10, 3)]), "input-0 has the value 3 at offset 10"
-    yield "an offset that is acknowledged twice", judged(acknowledged=[*VALID, (9, 10)]), "had other records"
+    yield "an offset that is acknowledged twice", judged(acknowledged=[*VALID, (9, 10)]), "acknowledged and not consumed"
+    yield "acknowledgements out of order", judged(acknowledged=VALID[5:] + VALID[:5]), None
     yield "a record that is replaced after it was read", judged(consumed=[*VALID, (9, 10)]), "had other records"
     yield "a record that is not copied", judged(copied=without_one), "are not in the copy"
     yield "a record that is copied twice", judged(copied=[*VALID, (10, 3)]), "copy-0 has the value 3 at offset 10"

@@ -78,13 +78,9 @@ class RecordJudge:
         self.acknowledged, self.consumed, self.copied = TopicRecords("input"), TopicRecords("input"), TopicRecords("copy")
 
     def on_producer_event(self, event: Event) -> None:
-        if event["name"] != "producer_send_success":
-            return
-        if event["offset"] < 0:
-            # The answer to a repeated request can lack the offset.
+        """Offsets are not judged here: a repeated request is acknowledged after later ones, and its response can lack the offset."""
+        if event["name"] == "producer_send_success":
             self.acknowledged.values.add(int(event["value"]))
-        else:
-            self.acknowledged.add(event)
 
     def on_consumer_event(self, event: Event) -> None:
         if event["name"] == "record_data":
@@ -92,7 +88,7 @@ class RecordJudge:
 
     def problems(self) -> list[str]:
         """The violations that no later event can correct."""
-        return self.acknowledged.problems + self.consumed.problems + self.copied.problems
+        return self.consumed.problems + self.copied.problems
 
     def unconsumed(self, values: Ranges) -> list[str]:
         missing = values - self.consumed.values
