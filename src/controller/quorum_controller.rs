@@ -102,6 +102,8 @@ struct LeaderState {
     soft_state: LeaderSoftState,
     deferred_responses: VecDeque<DeferredResponses>,
     operations: MultiBatchOperations,
+    /// How long the last commit outside of multi-batch operations has taken.
+    commit_ms: i64,
     schedule: TaskSchedule,
     pending_resync: Option<Resync>,
     last_step_at: Ticks,

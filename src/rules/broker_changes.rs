@@ -10,6 +10,13 @@
 //! The order in which brokers leave an ISR decides whose log survives: the last one stays eligible, and is the
 //! last known leader. So plans that remove brokers run one after the other, with the same result as Kafka's
 //! single events.
+//!
+//! In a large cluster the partitions of one broker are far apart in the image, and each change copies its own part of it. So
+//! a plan that fences a broker also makes those changes of the next such plans that do not depend on the order: in each
+//! partition, the first of these brokers leaves an ISR that has other members. The later plans still run in their turn.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 
 use kafka_protocol::error::ResponseError;
 
@@ -18,7 +25,9 @@ use super::maintenance::demotions::Demotions;
 use super::partition_change::Election;
 use super::{BrokerChangePlan, Decision, DecisionContext, PlanKind, SoftStateChange};
 use crate::ids::{BrokerEpoch, BrokerId, Uuid, directory};
-use crate::image::{self, BrokerRegistration, Partition, PartitionView, TopicView};
+use crate::image::{
+    BrokerRegistration, Image, Partition, PartitionCursor, PartitionView, TopicView,
+};
 use crate::records::{
     BrokerRegistrationChangeRecord, PartitionChangeRecord, Record, RegisterBrokerRecord,
     UnregisterBrokerRecord,
@@ -36,7 +45,7 @@ pub const PARTITIONS_PER_SLICE_MAX: usize = 50_000;
 pub struct PlanCursor {
     /// The partitions where the broker is in the ELR follow those where it is in the ISR.
     is_elr_phase: bool,
-    position: image::PartitionCursor,
+    position: PartitionCursor,
 }
 
 /// The next slice of a plan.
@@ -89,22 +98,41 @@ pub fn slice(
     from: PlanCursor,
     records_max: usize,
 ) -> PlanSlice {
-    let eligibility = plan.leader_eligibility(ctx);
+    shared_slice(ctx, plan, &[], from, records_max)
+}
+
+/// The same with changes of the plans that directly follow this one. If there are any, all plans must
+/// [share slices](BrokerChangePlan::can_share_slices).
+pub(crate) fn shared_slice(
+    ctx: &DecisionContext<'_>,
+    plan: &BrokerChangePlan,
+    later_plans: &[BrokerChangePlan],
+    from: PlanCursor,
+    records_max: usize,
+) -> PlanSlice {
+    let plans: Vec<_> = [plan].into_iter().chain(later_plans).collect();
+    let mut eligibility = plan.leader_eligibility(ctx);
     let mut records = Vec::with_capacity(records_max.min(ctx.image.replica_count(plan.broker)));
     let mut scanned_count = 0;
     let mut cursor = from;
     let mut partition = Partition::default();
     loop {
-        for view in ctx.image.partitions_on_broker(plan.broker, cursor.position) {
+        for (index, view) in partitions_of_plans(ctx.image, &plans, cursor.position) {
             if records.len() >= records_max || scanned_count >= PARTITIONS_PER_SLICE_MAX {
                 return PlanSlice { records, live: Vec::new(), next: Some(cursor) };
             }
             scanned_count += 1;
             cursor.position = view.next();
-            if plan.affects_partition(view, cursor.is_elr_phase) {
+            let first_plan = plans[index];
+            if first_plan.affects_partition(view, cursor.is_elr_phase)
+                && (index == 0 || view.isr_count() > 1)
+            {
+                if !later_plans.is_empty() {
+                    eligibility = eligibility.without(first_plan.broker);
+                }
                 view.copy_to(&mut partition);
                 if let Some(change) =
-                    plan.partition_change(ctx, &eligibility, view.topic(), &partition)
+                    first_plan.partition_change(ctx, &eligibility, view.topic(), &partition)
                 {
                     records.push(change.into());
                 }
@@ -113,9 +141,33 @@ pub fn slice(
         if cursor.is_elr_phase || !plan.kind.leaves_elr() {
             break;
         }
-        cursor = PlanCursor { is_elr_phase: true, position: image::PartitionCursor::default() };
+        cursor = PlanCursor { is_elr_phase: true, position: PartitionCursor::default() };
     }
     plan.last_slice(ctx, records)
+}
+
+/// The partitions of the brokers of these plans from a cursor on, each once, with the index of its first plan.
+fn partitions_of_plans<'a>(
+    image: &'a Image,
+    plans: &[&BrokerChangePlan],
+    from: PartitionCursor,
+) -> impl Iterator<Item = (usize, PartitionView<'a>)> + use<'a> {
+    let partitions = plans.iter().map(|plan| image.partitions_on_broker(plan.broker, from));
+    let mut partitions: Vec<_> = partitions.map(Iterator::peekable).collect();
+    let mut next_positions: BinaryHeap<_> = (partitions.iter_mut().enumerate())
+        .filter_map(|(index, views)| Some(Reverse((views.peek()?.next(), index))))
+        .collect();
+    let mut last_position = from;
+    std::iter::from_fn(move || {
+        loop {
+            let Reverse((position, index)) = next_positions.pop()?;
+            let view = partitions[index].next()?;
+            next_positions.extend(partitions[index].peek().map(|it| Reverse((it.next(), index))));
+            if std::mem::replace(&mut last_position, position) != position {
+                return Some((index, view));
+            }
+        }
+    })
 }
 
 impl BrokerChangePlan {
@@ -196,6 +248,11 @@ impl BrokerChangePlan {
         let mut plan = Self::new(broker.id, PlanKind::DirectoriesOffline, record);
         plan.directories = failed_dirs;
         Some(plan)
+    }
+
+    /// Whether this plan only removes its broker from ISRs and leaderships.
+    pub(crate) fn can_share_slices(&self) -> bool {
+        self.kind == PlanKind::Fence && self.directories.is_empty()
     }
 
     /// Whether this plan and an unfinished one both remove brokers from ISRs.

@@ -66,11 +66,11 @@ impl ActiveController<'_> {
             return;
         };
         let ctx = self.decision_context(&self.node.task_caller, 0);
-        let slice = catch_panic(operation.origin.source, || operation.decide_next_slice(&ctx))
-            .filter(|slice| {
-                slice.records.is_empty()
-                    || self.propose_records(&slice.records, &[], &operation.origin).is_ok()
-            });
+        let decide = || operation.decide_next_slice(&ctx, self.leader.commit_ms);
+        let slice = catch_panic(operation.origin.source, decide).filter(|slice| {
+            slice.records.is_empty()
+                || self.propose_records(&slice.records, &[], &operation.origin).is_ok()
+        });
         let is_proposed = slice.is_some();
         if let Some(slice) = slice {
             if !slice.records.is_empty() {

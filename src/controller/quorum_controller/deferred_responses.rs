@@ -5,10 +5,12 @@ use crate::api::{AnyResponse, AnyWriteRequest};
 use crate::controller::ProposalOutcome;
 use crate::ids::Offset;
 use crate::refusal::{self, Refusal};
+use crate::time_and_random::Ticks;
 
 /// The responses that wait for one proposal.
 pub(super) struct DeferredResponses {
     pub(super) proposal_id: u64,
+    proposed_at: Ticks,
     pub(super) has_outcome: bool,
     pub(super) end_offset: Offset,
     /// Whether the proposal contains a slice of a multi-batch operation.
@@ -82,6 +84,7 @@ impl ActiveController<'_> {
     pub(super) fn push_deferred_responses(&mut self) {
         self.leader.deferred_responses.push_back(DeferredResponses {
             proposal_id: self.node.next_proposal_id,
+            proposed_at: self.now.ticks,
             has_outcome: false,
             end_offset: self.leader.ahead_image.end_offset(),
             has_operation_slice: false,
@@ -105,6 +108,9 @@ impl ActiveController<'_> {
             return;
         };
         deferred_responses.has_outcome = true;
+        if self.leader.operations.is_empty() && !deferred_responses.has_operation_slice {
+            self.leader.commit_ms = self.now.ticks.ms_since(deferred_responses.proposed_at);
+        }
         let end_offset = deferred_responses.end_offset;
         for (waiting_request, result) in std::mem::take(&mut deferred_responses.responses) {
             self.effects.replies.push(match outcome {

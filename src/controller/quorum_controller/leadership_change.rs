@@ -79,6 +79,7 @@ impl QuorumController {
             soft_state,
             deferred_responses: VecDeque::new(),
             operations: MultiBatchOperations::default(),
+            commit_ms: 0,
             schedule: TaskSchedule::new(&self.node.settings, now.ticks),
             pending_resync: None,
             last_step_at: now.ticks,

@@ -3,7 +3,7 @@
 //! For example, fencing a broker that leads 100,000 partitions must not delay other requests. Each slice is
 //! decided on the current `ahead`. The last slice writes the record that completes the operation, here the
 //! fence. Until then the broker is *leaving*: it is not chosen as a leader or for new replicas, and its
-//! heartbeats and registrations are held back here. [`slice()`] decides the contents of a slice; this file
+//! heartbeats and registrations are held back here. [`shared_slice`] decides the contents of a slice; this file
 //! decides when. The operations run in the order in which they began, each to its end.
 
 use std::collections::VecDeque;
@@ -12,13 +12,20 @@ use super::QueuedRequest;
 use super::deferred_responses::{DecisionResult, WaitingRequest};
 use crate::controller::RecordOrigin;
 use crate::ids::BrokerId;
-use crate::rules::broker_changes::{PlanSlice, RECORDS_PER_SLICE_MAX, slice};
-use crate::rules::{BrokerChangePlan, DecisionContext, LeaderSoftState, SoftStateChange};
+use crate::rules::broker_changes::{PlanSlice, RECORDS_PER_SLICE_MAX, shared_slice};
+use crate::rules::{
+    BrokerChangePlan, DecisionContext, LeaderSoftState, RECORDS_PER_DECISION_MAX, SoftStateChange,
+};
 
 /// Most slices in flight, of multi-batch operations and of tasks that go through all partitions, so that
 /// other requests are decided between them. Proposals of other requests do not count, because constant load
 /// would block the operation forever.
 pub(super) const SLICES_IN_FLIGHT_MAX: usize = 2;
+/// On a slow quorum a slice has this many records for each millisecond of a commit. So an operation changes 100,000 partitions
+/// a second also with long round trips, and deciding a slice takes a fraction of the time that other requests wait anyway.
+const RECORDS_PER_COMMIT_MS: usize = 50;
+/// Most later operations that share the slices of one. More would save little, and delay the end of the first one.
+const SHARING_OPERATIONS_MAX: usize = 31;
 /// Most requests of a leaving broker that are held back. A broker sends one at a time.
 const HELD_MAX: usize = 16;
 
@@ -36,6 +43,10 @@ pub(super) struct MultiBatchOperation {
     pub(super) held_requests: Vec<QueuedRequest>,
     /// Whether it has been the oldest operation.
     is_running: bool,
+    /// The plans of the next operations, which share the slices of this one.
+    later_plans: Vec<BrokerChangePlan>,
+    /// Whether it has shared the slices of an earlier operation, so that little of it is left.
+    has_shared_slices: bool,
 }
 
 impl MultiBatchOperation {
@@ -45,12 +56,27 @@ impl MultiBatchOperation {
         origin: RecordOrigin,
         response: Option<(WaitingRequest, DecisionResult)>,
     ) -> Self {
-        Self { plan, origin, response, held_requests: Vec::new(), is_running: false }
+        Self {
+            plan,
+            origin,
+            response,
+            held_requests: Vec::new(),
+            is_running: false,
+            later_plans: Vec::new(),
+            has_shared_slices: false,
+        }
     }
 
-    /// Decides the next slice.
-    pub(super) fn decide_next_slice(&self, ctx: &DecisionContext<'_>) -> PlanSlice {
-        slice(ctx, &self.plan, self.plan.from, RECORDS_PER_SLICE_MAX)
+    /// Decides the next slice for a quorum whose commits take this long.
+    pub(super) fn decide_next_slice(&self, ctx: &DecisionContext<'_>, commit_ms: i64) -> PlanSlice {
+        let records_max = (usize::try_from(commit_ms).unwrap_or(0))
+            .saturating_mul(RECORDS_PER_COMMIT_MS)
+            .clamp(RECORDS_PER_SLICE_MAX, RECORDS_PER_DECISION_MAX);
+        shared_slice(ctx, &self.plan, &self.later_plans, self.plan.from, records_max)
+    }
+
+    fn can_share_slices(&self) -> bool {
+        !self.is_running && !self.has_shared_slices && self.plan.can_share_slices()
     }
 }
 
@@ -70,7 +96,17 @@ impl MultiBatchOperations {
 
     /// Removes the oldest operation, to decide its next slice.
     pub(super) fn take_oldest(&mut self) -> Option<MultiBatchOperation> {
-        self.0.pop_front().map(|operation| MultiBatchOperation { is_running: true, ..operation })
+        let mut oldest = self.0.pop_front()?;
+        if oldest.can_share_slices() {
+            // All records of a slice get one origin in the history.
+            let later_operations = (self.0.iter_mut().take(SHARING_OPERATIONS_MAX))
+                .take_while(|it| it.can_share_slices() && it.origin == oldest.origin);
+            for operation in later_operations {
+                operation.has_shared_slices = true;
+                oldest.later_plans.push(operation.plan.clone());
+            }
+        }
+        Some(MultiBatchOperation { is_running: true, ..oldest })
     }
 
     /// Holds back a request of a leaving broker until the operation ends. Returns it if too many are held.

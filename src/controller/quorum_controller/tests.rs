@@ -586,6 +586,66 @@ fn brokers_leave_isr_in_failure_order() {
     }
 }
 
+/// The leader of this image, when the sessions of all brokers have just expired. Its commits take this long.
+fn leader_with_expired_sessions(image: Image, commit_ms: i64) -> Leader {
+    let mut leader = Leader::newly_elected(image, test_voters());
+    while leader.controller.leader.as_ref().unwrap().operations.is_empty() {
+        leader.advance_ms(commit_ms);
+        leader.apply_all_proposals();
+        leader.advance_ms(100);
+        leader.step(ControllerEvent::Tick);
+    }
+    leader
+}
+
+/// Lets the leader finish its multi-batch operations. Returns the records of each round of commits.
+fn finish_operations(leader: &mut Leader) -> Vec<Vec<Record>> {
+    let mut rounds = Vec::new();
+    while !leader.proposals.is_empty() {
+        while leader.controller.busy() {
+            leader.step(ControllerEvent::Tick);
+        }
+        rounds.push(leader.proposals.iter().flat_map(|it| it.batch.decode().unwrap()).collect());
+        leader.apply_all_proposals();
+        leader.step(ControllerEvent::Tick);
+    }
+    assert!(leader.controller.ahead().unwrap().brokers().all(|it| it.fenced));
+    rounds
+}
+
+/// After the first slice, the partitions of all three brokers change in one pass. The brokers are still fenced in their order.
+#[test]
+fn fences_of_several_brokers_share_their_slices() {
+    let replicas = [&[1, 99][..], &[2, 99], &[3, 99]].repeat(2 * RECORDS_PER_SLICE_MAX);
+    let mut fixture = TestCluster::new().with_brokers(3);
+    fixture.add_broker(99, None);
+    let fixture = fixture.with_topic("a", &replicas);
+    let mut leader = leader_with_expired_sessions(fixture.image, 0);
+    let records = finish_operations(&mut leader).concat();
+    let fence = |record: &Record| match record {
+        Record::BrokerRegistrationChange(change) => Some(change.broker_id.0),
+        _ => None,
+    };
+    assert_eq!(records.iter().filter_map(fence).collect::<Vec<_>>(), [1, 2, 3, 99]);
+    let before_first_fence = records.iter().position(|it| fence(it).is_some()).unwrap();
+    let last_changes = records[..before_first_fence].iter().rev().take(3).map(|it| match it {
+        Record::PartitionChange(change) => (change.partition_id, change.leader),
+        _ => panic!("{it:?}"),
+    });
+    assert_eq!(last_changes.collect::<Vec<_>>(), [(5_999, 99), (5_998, 99), (5_997, 99)]);
+}
+
+/// Apache's controller writes all changes at once, so long round trips must not multiply.
+#[test]
+fn slow_quorum_gets_larger_slices() {
+    let replicas: Vec<&[i32]> = vec![&[1]; 21 * RECORDS_PER_SLICE_MAX];
+    let fixture = TestCluster::new().with_brokers(1).with_topic("a", &replicas);
+    for (commit_ms, expected_rounds) in [(5, 10), (100, 2), (300, 1)] {
+        let mut leader = leader_with_expired_sessions(fixture.image.clone(), commit_ms);
+        assert_eq!(finish_operations(&mut leader).len(), expected_rounds, "{commit_ms} ms");
+    }
+}
+
 /// The state after two session timeouts without heartbeats.
 fn expire_sessions(leader: &mut Leader, image: Image) -> Image {
     run_without_heartbeats(leader, image, 2 * Settings::default().broker_session_timeout_ms)

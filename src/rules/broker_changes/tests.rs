@@ -1,7 +1,11 @@
 //! Tests of the records of plans, and of their order.
 
 use super::*;
+use crate::features::ELR_VERSION;
+use crate::ids::ConfigResource;
+use crate::rules::configs::{MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE};
 use crate::rules::test_cluster::TestCluster;
+use crate::time_and_random::RandomSource;
 
 /// Carries out this plan for broker 1 and returns the written records.
 fn run_plan(
@@ -66,7 +70,7 @@ fn unregistered_broker_is_removed_from_elr() {
     );
     assert_plan_records(
         elr_cluster
-            .with_config(crate::ids::ConfigResource::cluster(), "min.insync.replicas", "2")
+            .with_config(ConfigResource::cluster(), "min.insync.replicas", "2")
             .clear_records(),
         BrokerChangePlan::unregister,
         &["a-2 isr=[2]", "a-0 elr=[]", "unregister 1"],
@@ -168,4 +172,84 @@ fn each_fencing_batch_resumes_after_the_previous_one() {
         next_cursor = slice.next;
     }
     assert_eq!((slices, records), (20, 20_001));
+}
+
+/// A cluster with random replicas, ISRs and configurations, and some of its brokers in a random order.
+fn random_outage(seed: u64) -> (TestCluster, Vec<BrokerChangePlan>) {
+    let random = RandomSource::seeded(seed);
+    let some_of = |ids: &[i32], count: usize| {
+        let mut ids = ids.to_vec();
+        (0..count).map(|_| ids.swap_remove(random.below(ids.len()))).collect::<Vec<_>>()
+    };
+    let ids: Vec<i32> = (1..=8).collect();
+    let mut fixture =
+        TestCluster::new().with_feature(ELR_VERSION, random.below(2) as i16).with_brokers(8);
+    for name in ["a", "b", "c"] {
+        // Partitions with many replicas are stored in another way.
+        let replicas: Vec<_> = (0..12).map(|_| some_of(&ids, 1 + random.below(7))).collect();
+        let (min_isr, is_unclean) = (1 + random.below(3), random.below(3) == 0);
+        fixture = fixture
+            .with_topic(name, &replicas.iter().map(Vec::as_slice).collect::<Vec<_>>())
+            .with_config(ConfigResource::topic(name), MIN_INSYNC_REPLICAS, &min_isr.to_string())
+            .with_config(
+                ConfigResource::topic(name),
+                UNCLEAN_LEADER_ELECTION_ENABLE,
+                &is_unclean.to_string(),
+            );
+        for (index, replicas) in (0..).zip(&replicas) {
+            let isr = some_of(replicas, 1 + random.below(replicas.len()));
+            fixture = fixture.with_partition_state(name, index, &isr, isr[0], &[]);
+        }
+    }
+    let plan = |id| BrokerChangePlan::fence(fixture.image.broker(BrokerId(id)).unwrap());
+    let plans = some_of(&ids, 2 + random.below(7)).into_iter().map(plan).collect();
+    (fixture.clear_records(), plans)
+}
+
+/// For each partition, its changes and the fencings of its replicas, in the order of the log.
+fn events_by_partition(fixture: &mut TestCluster) -> Vec<Vec<String>> {
+    let records = fixture.take_raw_records();
+    let events = |partition: PartitionView<'_>| {
+        let records = records.iter().filter(|record| match record {
+            Record::PartitionChange(it) => {
+                (it.topic_id, it.partition_id) == (partition.topic_id(), partition.index())
+            }
+            Record::BrokerRegistrationChange(it) => partition.replicas().contains(&it.broker_id),
+            _ => panic!("{record:?}"),
+        });
+        records.map(|record| fixture.record_text(record)).collect()
+    };
+    fixture.image.partitions().map(events).collect()
+}
+
+/// The oracle fences one broker after the other, each in one decision, as Kafka does.
+#[test]
+fn shared_slices_change_each_partition_as_single_fences_do() {
+    for seed in 0..300 {
+        let (mut oracle, plans) = random_outage(seed);
+        for plan in plans {
+            let decision = add_plan(Decision::answer(()), &oracle.decision_context(0), plan);
+            oracle.apply_decision(decision);
+        }
+
+        let (mut fixture, plans) = random_outage(seed);
+        for plan in &plans {
+            fixture.soft_state.apply(plan_begun_change(plan.broker.0, PlanKind::Fence, &[]));
+        }
+        let random = RandomSource::seeded(seed);
+        for group in plans.chunks(2 + random.below(7)) {
+            for (index, plan) in group.iter().enumerate() {
+                let later_plans = if index == 0 { &group[1..] } else { &[] };
+                let mut next_cursor = Some(plan.from);
+                while let Some(from) = next_cursor {
+                    let (ctx, records_max) = (fixture.decision_context(0), 1 + random.below(9));
+                    let slice = shared_slice(&ctx, plan, later_plans, from, records_max);
+                    slice.live.into_iter().for_each(|change| fixture.soft_state.apply(change));
+                    fixture.write_records(slice.records);
+                    next_cursor = slice.next;
+                }
+            }
+        }
+        assert_eq!(events_by_partition(&mut fixture), events_by_partition(&mut oracle), "{seed}");
+    }
 }
