@@ -159,6 +159,7 @@ impl ControllerLoop {
                 }
                 count = self.broker_requests.recv_many(&mut from_brokers, REQUESTS_PER_POLL_MAX), if takes_requests => {
                     if count == 0 { return }
+                    add_arrived_requests(&mut self.broker_requests, &mut from_brokers).await;
                     self.process_heartbeats();
                     self.process_requests(std::mem::take(&mut from_brokers));
                 }
@@ -178,6 +179,7 @@ impl ControllerLoop {
                 }
                 count = self.client_requests.recv_many(&mut from_clients, REQUESTS_PER_POLL_MAX), if takes_requests => {
                     if count == 0 { return }
+                    add_arrived_requests(&mut self.client_requests, &mut from_clients).await;
                     self.process_requests(std::mem::take(&mut from_clients));
                 }
             }
@@ -327,5 +329,18 @@ impl ControllerLoop {
         if let Some(epoch) = resign {
             self.raft_client.resign(epoch);
         }
+    }
+}
+
+/// Adds the requests that have reached other connections, so that all share one log entry. tokio runs a task directly after the
+/// one that has woken it, so the first request would otherwise be decided alone.
+async fn add_arrived_requests(
+    mailbox: &mut mpsc::Receiver<QueuedRequest>,
+    requests: &mut Vec<QueuedRequest>,
+) {
+    let free_count = REQUESTS_PER_POLL_MAX.saturating_sub(requests.len());
+    if free_count > 0 {
+        tokio::task::yield_now().await;
+        requests.extend(std::iter::from_fn(|| mailbox.try_recv().ok()).take(free_count));
     }
 }
