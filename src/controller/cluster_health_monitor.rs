@@ -187,6 +187,8 @@ impl HealthMonitor {
 
     /// Keeps the recent events up to date.
     async fn follow_log(&self) {
+        // After a large failure a read takes seconds, for which no evaluation should wait.
+        let read_queue = LargeReadQueue::new("health-events");
         let mut before = Arc::clone(&self.published_state.borrow());
         loop {
             tokio::time::sleep(CHANGE_CHECK_INTERVAL).await;
@@ -196,7 +198,7 @@ impl HealthMonitor {
                 continue;
             }
             let mut events = Arc::clone(&lock(&self.state).events);
-            let read = self.evaluation_queue.run(move || {
+            let read = read_queue.run(move || {
                 read_events(Arc::make_mut(&mut events), &before, &after);
                 events
             });

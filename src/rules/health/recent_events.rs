@@ -106,10 +106,11 @@ impl RecentEvents {
         &mut self,
         change: &PartitionChangeRecord,
         stamp: Stamp,
-        images @ [image_before, _]: [&Image; 2],
+        [image_before, image_after]: [&Image; 2],
     ) {
-        let [before, after] = images.map(|it| it.partition(change.topic_id, change.partition_id));
-        let Some(partition) = before.or(after) else { return };
+        let before = image_before.partition(change.topic_id, change.partition_id);
+        let after = || image_after.partition(change.topic_id, change.partition_id);
+        let Some(partition) = before.or_else(after) else { return };
         // A partition that is newer than the first image began with its replicas in sync.
         let isr_before = before.map_or_else(|| partition.replicas(), |before| before.isr());
         // No other replica can have had more records than the only one.
@@ -136,7 +137,9 @@ impl RecentEvents {
         };
         for follower in isr_before.iter().filter(|member| !isr.contains(member)) {
             let pair = (leader, *follower);
-            if self.drops.len() < DROPS_MAX || self.drops.contains_key(&pair) {
+            if is_in_same_registration(image_after, *follower, stamp)
+                && (self.drops.len() < DROPS_MAX || self.drops.contains_key(&pair))
+            {
                 let drop = self.drops.entry(pair).or_insert(stamp);
                 if !is_in_same_registration(image_before, *follower, *drop) {
                     *drop = stamp;
