@@ -19,8 +19,9 @@ pub(crate) enum StoreOperation {
     Append {
         /// Counts appends, see [`super::writer::WriterProgress::written_sequence`].
         append_sequence: u64,
-        /// Index and encoded entry.
-        entries: Vec<(u64, Vec<u8>)>,
+        /// Index and encoded entry. The sender allocates what fjall keeps: the allocator would return memory of the writer
+        /// thread to the system only while that thread is busy.
+        entries: Vec<(u64, fjall::UserValue)>,
         /// The last committed entry when they were sent; never a later one than these.
         committed_id: Option<LogId>,
         /// Called when they are durable.
@@ -47,7 +48,7 @@ pub(crate) enum StoreOperation {
 pub(crate) struct WriteGroup {
     /// By index; `None` removes the entry. Only the last operation for a key is kept, here and below, because
     /// the result for a key that occurs twice in a fjall batch is undefined.
-    pub(crate) entries: BTreeMap<u64, Option<Vec<u8>>>,
+    pub(crate) entries: BTreeMap<u64, Option<fjall::UserValue>>,
     pub(crate) size_bytes: usize,
     pub(crate) should_stop: bool,
     pub(crate) callbacks: Vec<Callback>,

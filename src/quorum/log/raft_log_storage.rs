@@ -432,7 +432,7 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
                 tracing::info!("entry {} is the first with log format {format}", entry.index());
                 self.0.writer.send(StoreOperation::Format { format_version: format });
             }
-            entries.push((entry.index(), raft_values::encode_entry(&entry)));
+            entries.push((entry.index(), raft_values::encode_entry(&entry).into()));
             let size = entry_size(&entry);
             if memory.log_state.last_id.is_none() {
                 memory.first_index = entry.log_id.index;

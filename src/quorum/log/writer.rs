@@ -383,7 +383,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let mut thread = writer_thread(directory.path());
         let append = |entries: &[(u64, u8)]| {
-            let entries = entries.iter().map(|(index, byte)| (*index, vec![*byte; 2_000]));
+            let entries = entries.iter().map(|(index, byte)| (*index, vec![*byte; 2_000].into()));
             let entries = entries.collect();
             let callback = IOFlushed::noop();
             StoreOperation::Append { append_sequence: 1, entries, committed_id: None, callback }
@@ -418,7 +418,7 @@ mod tests {
         let mut on_disk_after = |appended_entry: Option<(u64, u64, Option<u64>)>| {
             let mut group = WriteGroup::default();
             if let Some((append_sequence, last_index, committed_id)) = appended_entry {
-                let entries = vec![(last_index, vec![0])];
+                let entries = vec![(last_index, vec![0].into())];
                 let committed_id = committed_id.map(|index| log_id(1, index));
                 let callback = IOFlushed::noop();
                 let op =
@@ -455,7 +455,7 @@ mod tests {
         let (operations, queue) = sync_channel(QUEUE_MAX);
         let handle = environment::spawn_thread("raft-log", thread.run(queue)).unwrap();
         let append = |index, bytes| {
-            let entries = vec![(index, vec![0; bytes])];
+            let entries = vec![(index, vec![0; bytes].into())];
             let callback = IOFlushed::noop();
             let op = StoreOperation::Append {
                 append_sequence: index,
@@ -499,7 +499,7 @@ mod tests {
         let fault = FaultHandler::new();
         let (writer, handle) =
             LogWriter::start(database, log, meta, state, None, fault.clone()).unwrap();
-        let entries = vec![(1, vec![0; FLUSH_BYTES_MIN as usize])];
+        let entries = vec![(1, vec![0; FLUSH_BYTES_MIN as usize].into())];
         writer.send(StoreOperation::Append {
             append_sequence: 1,
             entries,

@@ -124,8 +124,8 @@ impl BatchBuilder {
         }
         let crc = crc32c::crc32c(self.bytes.get(ATTRIBUTES_OFFSET..).unwrap_or_default());
         overwrite_bytes(&mut self.bytes, CRC_OFFSET, crc.to_be_bytes());
-        // Caches count a batch by its length. After an undo the buffer can be many times as large.
-        let is_oversized = self.bytes.capacity() > 2 * self.bytes.len();
+        // Caches count a batch by its length. The buffer can be twice as large, and after an undo many times.
+        let is_oversized = self.bytes.capacity() > self.bytes.len() + self.bytes.len() / 8;
         Ok(Batch(if is_oversized { self.bytes.to_vec().into() } else { self.bytes.freeze() }))
     }
 
