@@ -15,7 +15,7 @@ use anyhow::{Context, Result, ensure};
 use super::replica_dir_on_disk::{
     list_segments, log_size_bytes, parse_replica_dir_name, read_topic_id, write_topic_id,
 };
-use crate::files::read_small_text;
+use crate::files::{read_small_text, sync_directory};
 use crate::ids::{Epoch, Millis, Offset, PartitionIndex, TopicId, Uuid};
 
 /// The end of a stray replica's name.
@@ -111,16 +111,13 @@ impl StrayReplica {
     /// A broker does not close a stray replica, so these indexes still end in preallocated zeros. After a clean shutdown it
     /// would take 0 for the newest timestamp, and the next check of the retention would delete the records.
     fn remove_last_index(&self) -> Result<()> {
-        let remove = || -> io::Result<()> {
-            let Some((offset, _)) = list_segments(&self.directory)?.pop_last() else {
-                return Ok(());
-            };
-            match fs::remove_file(self.directory.join(format!("{offset:020}.index"))) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-                result => result.and_then(|()| fs::File::open(&self.directory)?.sync_all()),
-            }
-        };
-        remove().with_context(|| format!("cannot remove an index in {}", self.directory.display()))
+        let context = || format!("cannot remove an index in {}", self.directory.display());
+        let mut segments = list_segments(&self.directory).with_context(context)?;
+        let Some((_, segment)) = segments.pop_last() else { return Ok(()) };
+        match fs::remove_file(segment.with_extension("index")) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            result => result.with_context(context).and_then(|()| sync_directory(&self.directory)),
+        }
     }
 
     /// Whether the broker was stopped while it removed the segments, which it does from the oldest on.
