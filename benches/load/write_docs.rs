@@ -27,6 +27,11 @@ const TABLES: &[(&str, &str, &[&str])] = &[
     (BENCHMARKS, "size", &[
         "idle.rss", "scale.1m.took", "scale.1m.rss", "scale.1m.disk", "scale.1m.restart", "catch_up.snapshot.big",
     ]),
+    (BENCHMARKS, "fleet", &[
+        "fleet.2m.rss", "fleet.2m.failover", "fleet.2m.voter", "fleet.2m.broker", "fleet.2m.rack", "fleet.2m.fenced", "fleet.2m.elections",
+        "fleet.10m.rss", "fleet.10m.failover", "fleet.10m.voter", "fleet.10m.broker", "fleet.10m.rack", "fleet.10m.status",
+        "fleet.10m.rack.status", "fleet.10m.fenced", "fleet.10m.elections",
+    ]),
     (BENCHMARKS, "reads", &[
         "deltas.large.all", "past.one", "past.several.rss", "metadata.8.create", "reads.write.max", "polls.deltas.p99",
         "polls.deltas.write.p99", "backup.share",
