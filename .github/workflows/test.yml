@@ -34,7 +34,7 @@ jobs:
           name: test-logs
           path: target/test/
 
-  # No one has seen YAKt build on macOS yet, so this job holds up nothing.
+  # YAKt has only been type-checked for macOS, so a failure of this job does not fail the workflow.
   macos:
     runs-on: macos-15
     timeout-minutes: 60
