@@ -52,6 +52,13 @@ impl Observer {
         Ok(observer)
     }
 
+    /// Continues at another controller after the batch with this end offset and epoch. One Fetch is under way when this returns.
+    pub(crate) async fn resume(&mut self, address: &str, position: (i64, i32)) -> Result<()> {
+        *self = Self::connect(address, &self.cluster_id, self.replica_id, self.bytes_max).await?;
+        (self.fetch_offset, self.last_epoch) = position;
+        self.send_fetch().await
+    }
+
     /// Has nothing yet, and has not asked for anything.
     pub(crate) async fn connect(
         address: &str,

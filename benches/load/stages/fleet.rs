@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use testkit::cluster::{Cluster, Environment, Subject, quorum_state};
 use yakt::records::Record;
 use yakt::records::batch::{Batch, CutTail};
@@ -36,6 +36,8 @@ const REST_DELAY: Duration = Duration::from_secs(10);
 const CANARY_PAUSE: Duration = Duration::from_millis(200);
 /// The replica id of the observer that reads every record.
 const OBSERVER_ID: i32 = 5_000;
+/// How often it looks for a new leader. An overloaded quorum can hold elections while it fences brokers.
+const OBSERVER_FAILURES_MAX: u32 = 10;
 
 pub(super) async fn measure_fleet(
     subject: Subject,
@@ -98,7 +100,9 @@ async fn measure_size(
         tokio::time::sleep(REST_DELAY).await;
         let (delay_ms, write_ms) = time_fencing(&mut cluster, &fleet, writer, ids).await?;
         record(name, delay_ms);
-        record(&format!("{name}.write"), write_ms);
+        if let Some(write_ms) = write_ms {
+            record(&format!("{name}.write"), write_ms);
+        }
     }
     if subject == Subject::Yakt {
         record("rack.status", time_status(env, &cluster, "fenced").await?);
@@ -143,13 +147,14 @@ async fn time_empty_voter(cluster: &mut Cluster<'_>) -> Result<Duration> {
 }
 
 /// Silences these brokers. Returns the milliseconds from the end of the last session until an observer has seen all of them
-/// fenced, and those of the longest write meanwhile. Both subjects write the new leaders before that record.
+/// fenced, and those of the longest write meanwhile, unless the leader has changed. Both subjects write the new leaders before
+/// that record.
 async fn time_fencing(
     cluster: &mut Cluster<'_>,
     fleet: &BrokerFleet,
     writer: Broker,
     ids: BTreeSet<i32>,
-) -> Result<(f64, f64)> {
+) -> Result<(f64, Option<f64>)> {
     let leader = cluster.wait_for_leader().await?;
     let address = &cluster.nodes[leader].address;
     let mut observer = Observer::follow_log(address, &cluster.id, OBSERVER_ID).await?;
@@ -157,13 +162,28 @@ async fn time_fencing(
     let session_end = fleet.silence(&ids) + SESSION_TIMEOUT;
     let (mut unfenced, mut new_leader_count) = (ids, 0);
     let mut arrived_at = Instant::now();
+    let mut position = (observer.fetch_offset, observer.last_epoch);
+    let mut failure_count = 0;
     while !unfenced.is_empty() {
-        let batches = observer.receive_committed_batches().await.context("the observer")?;
+        let batches = match observer.receive_committed_batches().await {
+            Ok(batches) => batches,
+            Err(_) if failure_count < OBSERVER_FAILURES_MAX => {
+                failure_count += 1;
+                tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+                let leader = cluster.wait_for_leader().await?;
+                observer.resume(&cluster.nodes[leader].address, position).await?;
+                continue;
+            }
+            Err(error) => return Err(error.context("the observer")),
+        };
         arrived_at = Instant::now();
         observer.send_fetch().await?;
         for bytes in batches {
-            for batch in Batch::split(bytes, CutTail::Refuse)?.iter().filter(|it| !it.is_control())
-            {
+            for batch in Batch::split(bytes, CutTail::Refuse)? {
+                position = (batch.next_offset(), batch.epoch());
+                if batch.is_control() {
+                    continue;
+                }
                 for record in batch.decode()? {
                     match record {
                         Record::PartitionChange(change) if change.leader >= 0 => {
@@ -179,6 +199,7 @@ async fn time_fencing(
         }
     }
     ensure!(new_leader_count > 0, "no partition has a new leader");
-    let longest_write_ms = request_latencies(&canary.stop().await?).quantile_ms(1.0);
+    let writes = if failure_count == 0 { Some(canary.stop().await?) } else { None };
+    let longest_write_ms = writes.map(|writes| request_latencies(&writes).quantile_ms(1.0));
     Ok((signed_delay_ms(session_end, arrived_at), longest_write_ms))
 }
