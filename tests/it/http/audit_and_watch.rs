@@ -336,7 +336,9 @@ async fn fold_parameter_merges_multi_batch_fencing_into_one_event() {
     let get = async |query: &str| client.get(&format!("/v1/audit?{query}")).await.json();
 
     let slices = get("action=partition").await["entries"].as_array().expect("entries").clone();
-    assert!(slices.len() >= 3, "{slices:?}");
+    // The first batch has 1,000 changes. The others take one batch or two, depending on the duration of the last commit.
+    assert!((2..=3).contains(&slices.len()), "{slices:?}");
+    assert_eq!(slices[slices.len() - 1]["records"], 1_000);
     let folded_page = get("fold=true&limit=1").await;
     let [event] = &**folded_page["entries"].as_array().expect("entries") else {
         panic!("{folded_page}")
