@@ -21,8 +21,8 @@ use crate::rules::{
 /// other requests are decided between them. Proposals of other requests do not count, because constant load
 /// would block the operation forever.
 pub(super) const SLICES_IN_FLIGHT_MAX: usize = 2;
-/// On a slow quorum a slice has this many records for each millisecond of a commit. So an operation changes 100,000 partitions
-/// a second also with long round trips, and deciding a slice takes a fraction of the time that other requests wait anyway.
+/// On a slow quorum a slice has this many records for each millisecond of a commit. So an operation can change 100,000 partitions
+/// a second with commits of up to 200 ms. With slower ones a slice has the most records of a decision, and the rate falls.
 const RECORDS_PER_COMMIT_MS: usize = 50;
 /// Most later operations that share the slices of one. More would save little, and delay the end of the first one.
 const SHARING_OPERATIONS_MAX: usize = 31;
