@@ -36,7 +36,8 @@ VARYING = [
     # Fields of JSON that count or measure.
     (re.compile(r'"(next|from|to|bytes|counted_from|measured_at|slot_ms|producerId|brokerEpoch|checkpoint)": -?\d+'), r'"\1": N'),
     (re.compile(r"\d{20}-\d{10}"), "SNAPSHOT"),
-    (re.compile(r'("cursor": "\d+-\d+-\d+)-\d+'), r"\1-EPOCH"),
+    # A cursor has three offsets and an epoch. An idle controller advances its offset twice a second.
+    (re.compile(r'"cursor": "\d+-\d+-\d+-\d+'), '"cursor": "CURSOR'),
     (re.compile(r"\(commit [\w-]+\)"), "(commit HASH)"),
     (re.compile(r"\d+(\.\d+)? ?(ms|s|B|kB|KB|KiB|MB|MiB|GB|GiB)\b"), "N"),
     # Any controller may be elected.
