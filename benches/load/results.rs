@@ -158,7 +158,12 @@ impl Results {
 
     /// Adds a sentence that is needed to read YAKt's figures, once.
     pub(crate) fn add_remark(&mut self, remark: String) {
-        let remarks = &mut self.current_stage_result(Subject::Yakt).remarks;
+        self.add_remark_about(Subject::Yakt, remark);
+    }
+
+    /// The same for the figures of any subject.
+    pub(crate) fn add_remark_about(&mut self, subject: Subject, remark: String) {
+        let remarks = &mut self.current_stage_result(subject).remarks;
         if !remarks.contains(&remark) {
             remarks.push(remark);
         }

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use testkit::cluster::{Cluster, Environment, Subject, quorum_state};
+use tokio::time::timeout;
 use yakt::records::Record;
 use yakt::records::batch::{Batch, CutTail};
 
@@ -32,12 +33,21 @@ const APACHE_HEAP: &str = "-Xmx5G";
 const LARGEST_PARTITIONS: usize = 10_000_000;
 /// Before each failure, so that all brokers have found the leader.
 const REST_DELAY: Duration = Duration::from_secs(10);
+/// The longest wait for the fencing of the silent brokers.
+const FENCING_TIMEOUT: Duration = Duration::from_secs(300);
 /// Between the requests of the client whose latency is measured. Each of them wakes all brokers.
 const CANARY_PAUSE: Duration = Duration::from_millis(200);
 /// The replica id of the observer that reads every record.
 const OBSERVER_ID: i32 = 5_000;
 /// How often it looks for a new leader. An overloaded quorum can hold elections while it fences brokers.
 const OBSERVER_FAILURES_MAX: u32 = 10;
+
+/// For Apache's controller this is a result, and for YAKt a failure of the stage.
+#[derive(Debug, thiserror::Error)]
+#[error("did not fence {broker_count} silent brokers within {} s", FENCING_TIMEOUT.as_secs())]
+struct FencingTimedOut {
+    broker_count: usize,
+}
 
 pub(super) async fn measure_fleet(
     subject: Subject,
@@ -59,7 +69,12 @@ pub(super) async fn measure_fleet(
     for (partitions, size) in sizes {
         let mut record =
             |name: &str, value| results.record(subject, &format!("fleet.{size}.{name}"), value);
-        measure_size(subject, &env, workload.fleet_size, partitions, &mut record).await?;
+        match measure_size(subject, &env, workload.fleet_size, partitions, &mut record).await {
+            Err(error) if subject != Subject::Yakt && error.is::<FencingTimedOut>() => {
+                results.add_remark_about(subject, format!("Apache's controllers {error}."));
+            }
+            outcome => outcome?,
+        }
     }
     Ok(())
 }
@@ -98,7 +113,9 @@ async fn measure_size(
     let rack = (1..=broker_count).filter(|id| id % RACKS == 0).collect();
     for (name, ids) in [("broker", one_broker), ("rack", rack)] {
         tokio::time::sleep(REST_DELAY).await;
-        let (delay_ms, write_ms) = time_fencing(&mut cluster, &fleet, writer, ids).await?;
+        let timed_out = FencingTimedOut { broker_count: ids.len() };
+        let fencing = time_fencing(&mut cluster, &fleet, writer, ids);
+        let (delay_ms, write_ms) = timeout(FENCING_TIMEOUT, fencing).await.or(Err(timed_out))??;
         record(name, delay_ms);
         if let Some(write_ms) = write_ms {
             record(&format!("{name}.write"), write_ms);
