@@ -1,7 +1,7 @@
 //! Data that a released YAKt stored loads completely, and the node continues to run on it.
 //!
-//! `tests/data/released` has data directories of nodes that were killed while working, and what that release itself
-//! reported about them. [`make`] regenerates them.
+//! `tests/data/released` has a folder for each release, with data directories of nodes that were killed while working,
+//! and what that release itself reported about them. [`make`] generates them.
 
 mod make;
 
@@ -27,12 +27,32 @@ const STATE_REQUESTS: [(&str, &str, &str, &str); 2] = [
 
 #[test]
 fn released_single_node_data_loads_and_runs() {
-    let archive_dir = unpack_archive("one.tar.gz");
+    for_each_release(assert_single_node_runs);
+}
+
+#[test]
+fn released_quorum_data_loads_and_runs() {
+    for_each_release(assert_quorum_runs);
+}
+
+fn for_each_release(check: fn(&str)) {
+    let entries = fs::read_dir(archives_dir()).unwrap().map(Result::unwrap);
+    let folders: Vec<_> = entries.filter(|entry| entry.path().is_dir()).collect();
+    assert!(folders.len() >= 3, "each log format has a release: {folders:?}");
+    for folder in folders {
+        let release = folder.file_name().into_string().unwrap();
+        println!("release {release}");
+        check(&release);
+    }
+}
+
+fn assert_single_node_runs(release: &str) {
+    let archive_dir = unpack_archive(release, "one.tar.gz");
     let node_dir = archive_dir.path().join("3000");
     assert_same_export(&node_dir);
-    let archive_dir = unpack_archive("one.tar.gz");
+    let archive_dir = unpack_archive(release, "one.tar.gz");
     let node_dir = archive_dir.path().join("3000");
-    // That release took everyone on a listener without authentication for a super user.
+    // The first release took everyone on a listener without authentication for a super user.
     let lines = fs::read_to_string(node_dir.join("node.properties")).unwrap()
         + "\nsuper.users=User:ANONYMOUS\n";
     let node = Node::spawn(Path::new(YAKT), &node_dir, "info", &lines);
@@ -45,11 +65,10 @@ fn released_single_node_data_loads_and_runs() {
     node.http_get("/v1/topics/new-2");
 }
 
-#[test]
-fn released_quorum_data_loads_and_runs() {
-    let archive_dir = unpack_archive("three.tar.gz");
+fn assert_quorum_runs(release: &str) {
+    let archive_dir = unpack_archive(release, "three.tar.gz");
     (1..=3).for_each(|id| assert_same_export(&archive_dir.path().join(id.to_string())));
-    let archive_dir = unpack_archive("three.tar.gz");
+    let archive_dir = unpack_archive(release, "three.tar.gz");
     let has_recording =
         |id: &i32| archive_dir.path().join(id.to_string()).join("told/deltas.json").exists();
     let recording_dir = archive_dir.path().join((1..=3).find(has_recording).unwrap().to_string());
@@ -77,7 +96,7 @@ fn released_quorum_data_loads_and_runs() {
 /// Two of three nodes know all that was committed, and one does not know that it does.
 #[test]
 fn export_to_kafka_needs_majority_of_logs() {
-    let archive_dir = unpack_archive("three.tar.gz");
+    let archive_dir = unpack_archive("cd7b911", "three.tar.gz");
     let node_dir = archive_dir.path().join("1");
     let export_to_kafka = |extra_args: &[&str]| {
         let args =
@@ -146,9 +165,10 @@ fn run_tar(args: &[&str], directory: &Path) {
 }
 
 /// A copy of what an archive holds: for each node a folder with `data` and `told`.
-fn unpack_archive(archive: &str) -> TempDir {
+fn unpack_archive(release: &str, archive: &str) -> TempDir {
     let directory = tempfile::tempdir().unwrap();
-    run_tar(&["-xzf", archives_dir().join(archive).to_str().unwrap()], directory.path());
+    let archive = archives_dir().join(release).join(archive);
+    run_tar(&["-xzf", archive.to_str().unwrap()], directory.path());
     directory
 }
 

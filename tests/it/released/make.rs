@@ -22,6 +22,8 @@ use crate::requests::{self, ALLOW, READ, TOPIC};
 
 /// Names the released program; without it nothing is made.
 const PROGRAM: &str = "YAKT_RELEASED";
+/// Names its commit, and so the folder of its archives.
+const COMMIT: &str = "YAKT_RELEASED_COMMIT";
 /// Without these there are neither tokens nor ACLs.
 const SECURITY: &str = "delegation.token.secret.key=the-secret-key-of-tokens\n\
      authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
@@ -42,7 +44,8 @@ fn make_single_node_archive(program: &Path) {
     let node_dir = directory.path().join("3000");
     fs::create_dir(&node_dir).unwrap();
     let lines = format!(
-        "node.id=3000\nlisteners=CONTROLLER://127.0.0.1:0\n{SECURITY}\n{LONG_SESSION_TIMEOUT}\n"
+        "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://127.0.0.1:0\n\
+         {SECURITY}\n{LONG_SESSION_TIMEOUT}\n"
     );
     let node = Node::spawn(program, &node_dir, "info", &lines);
     node.wait_until_ready();
@@ -86,7 +89,9 @@ pub(super) fn voter_configs(ports: &[u16; 3]) -> [(i32, String); 3] {
     let host = "127.0.0.1";
     let voters = format!("1@{host}:{port_1},2@{host}:{port_2},3@{host}:{port_3}");
     let lines = |id: i32, port| {
-        let node_lines = format!("node.id={id}\nlisteners=CONTROLLER://{host}:{port}\n");
+        let node_lines = format!(
+            "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://{host}:{port}\n"
+        );
         (
             id,
             format!(
@@ -212,7 +217,9 @@ fn pack_archive(program: &Path, directory: &Path, archive: &str, nodes: Vec<(Pat
     let (node_dirs, nodes): (Vec<_>, Vec<_>) = nodes.into_iter().unzip();
     nodes.into_iter().for_each(Node::kill);
     node_dirs.iter().for_each(|node_dir| export_expected_files(program, node_dir));
-    let archive = archives_dir().join(archive);
+    let release_dir = archives_dir().join(std::env::var(COMMIT).expect(COMMIT));
+    fs::create_dir_all(&release_dir).unwrap();
+    let archive = release_dir.join(archive);
     let owner = ["--owner=0", "--group=0", "--numeric-owner"];
     run_tar(&[&["-czf", archive.to_str().unwrap()], &owner[..], &["."]].concat(), directory);
 }

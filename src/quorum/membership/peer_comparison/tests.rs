@@ -197,7 +197,7 @@ async fn records_are_found_by_time_after_the_log_has_returned_from_the_future() 
 #[tokio::test]
 async fn snapshots_of_the_first_release_give_the_hash_of_their_log() {
     let directory = tempfile::tempdir().unwrap();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/released/one.tar.gz");
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/released/cd7b911/one.tar.gz");
     let mut tar = std::process::Command::new("tar");
     assert!(tar.args(["-xzf", archive]).current_dir(&directory).status().unwrap().success());
     let (path, format) = (directory.path().join("3000/data"), Settings::default().log_format);
