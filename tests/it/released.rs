@@ -41,7 +41,7 @@ fn for_each_release(check: fn(&str)) {
     assert!(folders.len() >= 3, "each log format has a release: {folders:?}");
     for folder in folders {
         let release = folder.file_name().into_string().unwrap();
-        println!("release {release}");
+        eprintln!("release {release}");
         check(&release);
     }
 }

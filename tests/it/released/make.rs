@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_topics_request::{
@@ -28,6 +29,8 @@ const COMMIT: &str = "YAKT_RELEASED_COMMIT";
 const SECURITY: &str = "delegation.token.secret.key=the-secret-key-of-tokens\n\
      authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
      super.users=User:ANONYMOUS";
+/// A leader writes its newest log format only after it has asked the other nodes, which it does every 2 s.
+const FORMAT_AGREEMENT_DELAY: Duration = Duration::from_secs(6);
 /// Registered by a frame, with a session.
 const BROKER: i32 = 9;
 
@@ -184,6 +187,7 @@ fn write_all_record_types(node: &Node) {
         node.send_request(&requests::delete_topic_request("deleted"), 6).responses[0].error_code,
         0
     );
+    std::thread::sleep(FORMAT_AGREEMENT_DELAY);
     write_security_records(node);
 }
 
