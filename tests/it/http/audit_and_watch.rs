@@ -328,7 +328,7 @@ async fn fold_parameter_merges_multi_batch_fencing_into_one_event() {
         broker = client.post("/register_broker", &body).await.json()["internalUUID"].clone();
     }
     for name in ["a", "b", "c"] {
-        node.submit_write(requests::create_topic_request(name, 2_000, 1), 7).await;
+        node.submit_write(requests::create_topic_request(name, 8_000, 1), 7).await;
     }
     let fields = json!({"brokerId": broker, "brokerStatus": "FENCED"});
     let body = json!({"name": "RegistrationChangeBrokerRecord", "fields": fields}).to_string();
@@ -336,25 +336,25 @@ async fn fold_parameter_merges_multi_batch_fencing_into_one_event() {
     let get = async |query: &str| client.get(&format!("/v1/audit?{query}")).await.json();
 
     let slices = get("action=partition").await["entries"].as_array().expect("entries").clone();
-    // The first batch has 1,000 changes. The others take one batch or two, depending on the duration of the last commit.
-    assert!((2..=3).contains(&slices.len()), "{slices:?}");
+    // The first batch has 1,000 changes. Each later one has at most 10,000, however long a commit takes.
+    assert!(slices.len() >= 3, "{slices:?}");
     assert_eq!(slices[slices.len() - 1]["records"], 1_000);
     let folded_page = get("fold=true&limit=1").await;
     let [event] = &**folded_page["entries"].as_array().expect("entries") else {
         panic!("{folded_page}")
     };
-    assert_eq!(event["summary"], "broker 2 is down (fenced): 3000 partitions offline");
+    assert_eq!(event["summary"], "broker 2 is down (fenced): 12000 partitions offline");
     assert_eq!(event["began"]["offset"], slices[slices.len() - 1]["offset"]);
     // The next page begins before the whole event.
     let older_page = get(&format!("fold=true&limit=1&to={}", folded_page["next"])).await;
-    assert_eq!(change_texts(&older_page), ["created c: 2000 partitions, 1 replica each"]);
+    assert_eq!(change_texts(&older_page), ["created c: 8000 partitions, 1 replica each"]);
     assert_eq!(
         change_texts(&get("topic=a&action=topic").await),
-        ["created a: 2000 partitions, 1 replica each"]
+        ["created a: 8000 partitions, 1 replica each"]
     );
     let diff = format!("/v1/diff?from={}&action=partition.leader", event["began"]["offset"]);
     let diff = client.get(&diff).await.json();
-    assert_eq!(diff["changes"][2]["text"], "c (1000 partitions) offline: no leader", "{diff}");
+    assert_eq!(diff["changes"][2]["text"], "c (4000 partitions) offline: no leader", "{diff}");
     for bad_query in ["fold=yes", "fold=true&order=asc"] {
         assert_eq!(client.get(&format!("/v1/audit?{bad_query}")).await.status, 400, "{bad_query}");
     }
