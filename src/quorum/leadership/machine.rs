@@ -249,6 +249,8 @@ impl LeadershipMachine {
                 leader.is_some_and(|vote| vote.leader_id.voted_for != self.local_id);
             actions
                 .extend((!(follows_another && has_lease)).then_some(LeadershipAction::ElectSelf));
+        } else if node.newest_vote > Some(node.vote) {
+            // openraft would ask only after the sync of this vote, and so end the election that the vote has just decided.
         } else {
             if campaign.next_attempt(turns, &self.limits) <= now {
                 actions.push(LeadershipAction::AskForPreVotes);

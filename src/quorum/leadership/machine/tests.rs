@@ -204,6 +204,18 @@ fn failed_leader_grants_votes_ends_its_term_and_campaigns_last() {
 }
 
 #[test]
+fn node_asks_for_no_pre_votes_while_it_writes_a_vote() {
+    let mut test = TestMachine::leader();
+    (test.node.quorum, test.node.newest_vote) = (None, Some(Vote::new(5, 2)));
+    for _ in 0..100 {
+        test.now_ms += 100;
+        assert_eq!(test.step(), []);
+    }
+    test.node.vote = Vote::new(5, 2);
+    assert_eq!(test.step(), [LeadershipAction::AskForPreVotes]);
+}
+
+#[test]
 fn last_voter_waits_until_its_leader_has_left() {
     let mut test = TestMachine::leader();
     (test.node.vote, test.node.quorum, test.node.other_voters) =
