@@ -384,6 +384,13 @@ async fn history_is_read_across_snapshots_and_deleted_beyond_its_retention() {
     let observer = setup.start_observer(&[small_segments]).await;
     let first_offset = add_segment().await;
     wait_until("four snapshots", async || add_segment().await > 0 && snapshot_count() >= 4).await;
+    // A snapshot is written after its segment has begun. If it were missing, the retention would keep one more segment.
+    let newest_offset = |extension| {
+        let newest_file = files_with_extension(&setup.path(LOG), extension).into_iter().max()?;
+        newest_file.file_name()?.to_str()?.split(['-', '.']).next().map(str::to_owned)
+    };
+    wait_until("the last snapshot", async || newest_offset("checkpoint") == newest_offset("log"))
+        .await;
     drop(observer);
 
     let observer = setup.start_observer(&[small_segments]).await;
