@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_topics_request::{
@@ -25,12 +24,12 @@ use crate::requests::{self, ALLOW, READ, TOPIC};
 const PROGRAM: &str = "YAKT_RELEASED";
 /// Names its commit, and so the folder of its archives.
 const COMMIT: &str = "YAKT_RELEASED_COMMIT";
+/// Names its newest log format. A leader writes that format only after it has asked the other nodes.
+const FORMAT: &str = "YAKT_RELEASED_FORMAT";
 /// Without these there are neither tokens nor ACLs.
 const SECURITY: &str = "delegation.token.secret.key=the-secret-key-of-tokens\n\
      authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
      super.users=User:ANONYMOUS";
-/// A leader writes its newest log format only after it has asked the other nodes, which it does every 2 s.
-const FORMAT_AGREEMENT_DELAY: Duration = Duration::from_secs(6);
 /// Registered by a frame, with a session.
 const BROKER: i32 = 9;
 
@@ -187,7 +186,10 @@ fn write_all_record_types(node: &Node) {
         node.send_request(&requests::delete_topic_request("deleted"), 6).responses[0].error_code,
         0
     );
-    std::thread::sleep(FORMAT_AGREEMENT_DELAY);
+    let format = std::env::var(FORMAT).expect(FORMAT);
+    if format != "1" {
+        node.wait_for_log(&format!("format {format}"));
+    }
     write_security_records(node);
 }
 
