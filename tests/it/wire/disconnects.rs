@@ -209,7 +209,8 @@ async fn disconnect_of_unknown_broker_or_stale_epoch_is_ignored() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn idle_timeout_and_disabled_detection_report_nothing() {
     let mut broker = Broker::bind(1).await;
-    let settings = Settings { connections_max_idle_ms: 10, ..Settings::default() };
+    // The limit also applies before the first request, and the controller must watch the broker when it expires.
+    let settings = Settings { connections_max_idle_ms: 2_000, ..Settings::default() };
     let server = start_controller(settings, &[&broker]).await;
     let mut client = broker.connect(&server).await;
     assert_eq!(client.receive_frame().await, None, "it was idle");
