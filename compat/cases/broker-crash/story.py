@@ -1,4 +1,4 @@
-"""Two stock brokers reach their controller through a proxy that can reset the connections of one of them."""
+"""Two stock brokers lose their connections to the controller, first through a proxy that resets them, then by a crash."""
 
 import asyncio
 import json
@@ -36,8 +36,14 @@ class Proxy(threading.Thread):
         self.ends: dict[int, list[asyncio.StreamWriter]] = {}
 
     def run(self) -> None:
-        self.loop.run_until_complete(asyncio.start_server(self.serve, "127.0.0.1", self.port))
+        self.server = self.loop.run_until_complete(asyncio.start_server(self.serve, "127.0.0.1", self.port))
         self.loop.run_forever()
+
+    def stop_listening(self) -> None:
+        async def close() -> None:
+            self.server.close()
+
+        asyncio.run_coroutine_threadsafe(close(), self.loop).result()
 
     async def serve(self, requests: asyncio.StreamReader, client: asyncio.StreamWriter) -> None:
         try:
@@ -145,6 +151,18 @@ def freeze(cluster: StockCluster) -> None:
     cluster.brokers[1].resume()
 
 
+def remove_proxy(cluster: StockCluster, proxy: Proxy) -> None:
+    """The controller restarts on the port of the proxy.
+
+    It detects a crash only if two connections of the broker close within 50 ms. On a busy host the proxy can take
+    longer than that to pass on the end of one of them."""
+    proxy.stop_listening()
+    cluster.controllers[3001].terminate()
+    listeners = {"listeners": f"CONTROLLER://127.0.0.1:{proxy.port}"}
+    cluster.declare_controller(3001, cluster.common() | listeners).start()
+    until("both brokers have sent heartbeats", lambda: cluster.http_json(3001, "/v1/health")["status"] == "healthy")
+
+
 def crash(cluster: StockCluster) -> None:
     gaps = Gaps(cluster.at_brokers)
     gaps.start()
@@ -184,6 +202,7 @@ with StockCluster("crash", controllers=1, brokers=2) as cluster:
     verifier = clients.RecordVerifier(cluster.at_brokers, "account")
     resets(cluster, proxy)
     freeze(cluster)
+    remove_proxy(cluster, proxy)
     crash(cluster)
     verifier.wait_for_progress()
     say(f"records lost, repeated or out of order: {verifier.close()}")

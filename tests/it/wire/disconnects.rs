@@ -128,6 +128,19 @@ async fn running_broker_is_not_reported_as_exited() {
     assert_eq!(collect_disconnect_reports(&server, 3).await[1..], [(2, false), (2, true)]);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn process_exit_after_an_earlier_disconnect_is_reported() {
+    let mut broker = Broker::bind(1).await;
+    let server = start_controller(Settings::default(), &[&broker]).await;
+    drop(broker.connect(&server).await);
+    let probe = tokio::time::timeout(TIMEOUT, broker.listener.accept()).await;
+    probe.expect("the controller probes the listener in time").unwrap();
+    assert_eq!(collect_disconnect_reports(&server, 1).await, [(1, false)]);
+    let client = broker.connect(&server).await;
+    drop((client, broker));
+    assert_eq!(collect_disconnect_reports(&server, 3).await[1..], [(1, false), (1, true)]);
+}
+
 /// A firewall that rejects resets established connections and refuses new ones. A process that ends with an unread
 /// response resets only its heartbeat connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
