@@ -4,8 +4,9 @@
 //! * All buffers together take [`BUFFER_BYTES_MAX`]. If these are in use, a request gets [`SMALL_READ_BYTES`] instead
 //!   of a wait, so slow readers cannot stop the others. Only a larger batch from the disk waits, since it cannot be split.
 //! * [`DISK_READS_MAX`] blocking threads read the disk.
-//! * While few buffers are in use, the next chunk of a snapshot is read and verified while the last one is sent.
 //! * Large responses begin a few at a time, so that Raft's tasks do not queue behind a thousand of them.
+//!
+//! No chunk is read before it is requested. With a thousand downloads most such reads are wasted, and the allocator keeps their memory.
 //!
 //! Controllers get their snapshots and entries another way, and need nothing of these limits.
 
@@ -15,11 +16,10 @@ use std::sync::{Arc, Mutex, Weak};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinHandle;
 
 use super::metadata_log::{self, MetadataLog};
 use super::snapshot_file::{BLOCK_BYTES, CHUNK_BYTES_MAX, Snapshot};
-use crate::environment::{spawn, spawn_blocking};
+use crate::environment::spawn_blocking;
 use crate::ids::Offset;
 use crate::locks::lock;
 use crate::records::batch::{BATCH_BYTES_MAX, Batch};
@@ -30,8 +30,6 @@ const BUFFER_BYTES_MAX: usize = 2 * BATCH_BYTES_MAX;
 pub(crate) const SMALL_READ_BYTES: usize = BLOCK_BYTES;
 /// Most reads of the disk at a time.
 const DISK_READS_MAX: usize = 4;
-/// With more bytes than this in buffers, other downloads keep the disk busy, and no chunk is read ahead.
-const READ_AHEAD_BUFFER_BYTES_MAX: usize = 2 * CHUNK_BYTES_MAX;
 /// Most large responses that begin before the other tasks of the thread have run.
 const SEND_TURNS_MAX: usize = 8;
 
@@ -44,13 +42,6 @@ pub(super) struct FetchReader {
     send_turns: Arc<Semaphore>,
     buffers: Arc<Mutex<BTreeMap<BufferKey, Weak<CountedBuffer>>>>,
     new_buffer: Arc<Notify>,
-    read_ahead: Arc<Mutex<Option<ReadAhead>>>,
-}
-
-/// The chunk that a download will request next. The result of the task holds its buffer.
-struct ReadAhead {
-    key: BufferKey,
-    task: JoinHandle<Result<Option<SharedBuffer>>>,
 }
 
 /// Consecutive whole batches.
@@ -67,12 +58,6 @@ enum BufferKey {
     Chunk { file_number: u64, position: u64 },
     /// The batches for a request with this offset and limit.
     Batches { offset: Offset, bytes_max: usize },
-}
-
-impl BufferKey {
-    fn of_chunk(snapshot: &Snapshot, position: u64) -> Self {
-        Self::Chunk { file_number: snapshot.file_number(), position }
-    }
 }
 
 /// A buffer that counts against [`BUFFER_BYTES_MAX`] until its last reference is dropped.
@@ -114,7 +99,6 @@ impl Default for FetchReader {
             send_turns: Arc::new(Semaphore::new(SEND_TURNS_MAX)),
             buffers: Arc::default(),
             new_buffer: Arc::default(),
-            read_ahead: Arc::default(),
         }
     }
 }
@@ -129,59 +113,31 @@ impl FetchReader {
     ) -> Result<Bytes> {
         let skipped_bytes = (position % CHUNK_BYTES_MAX as u64) as usize;
         let start = position - skipped_bytes as u64;
-        let key = BufferKey::of_chunk(&snapshot, start);
-        let read_ahead = lock(&self.read_ahead).take_if(|read_ahead| read_ahead.key == key);
-        let buffer = match read_ahead {
-            Some(read_ahead) => read_ahead.task.await??,
-            None => self.find_buffer(key),
-        };
+        let key = BufferKey::Chunk { file_number: snapshot.file_number(), position: start };
         let requested_part = move |buffer: SharedBuffer| {
             let mut part = Bytes::from_owner(buffer).slice(skipped_bytes..);
             part.truncate(bytes_max);
             part
         };
-        let is_large = (snapshot.bytes() - start).min(bytes_max as u64) > SMALL_READ_BYTES as u64;
-        let own_snapshot = Arc::clone(&snapshot);
         let read = move |reader: &Self| -> Result<Bytes> {
-            if is_large && let Some(buffer) = reader.read_whole_chunk(&own_snapshot, start)? {
+            if let Some(buffer) = reader.find_buffer(key) {
                 return Ok(requested_part(buffer));
             }
-            let rest_of_block = SMALL_READ_BYTES - skipped_bytes % SMALL_READ_BYTES;
-            Ok(own_snapshot.read_at(position, bytes_max.min(rest_of_block))?)
+            let chunk_bytes = (snapshot.bytes() - start).min(CHUNK_BYTES_MAX as u64) as usize;
+            let is_large = bytes_max.min(chunk_bytes) > SMALL_READ_BYTES;
+            let Some(permit) = is_large.then(|| reader.try_reserve(chunk_bytes)).flatten() else {
+                let rest_of_block = SMALL_READ_BYTES - skipped_bytes % SMALL_READ_BYTES;
+                return Ok(snapshot.read_at(position, bytes_max.min(rest_of_block))?);
+            };
+            let chunk = snapshot.read_at(start, chunk_bytes)?;
+            Ok(requested_part(reader.share_buffer(key, chunk, None, permit)))
         };
-        let chunk = match buffer {
+        let chunk = match self.find_buffer(key) {
             Some(buffer) => requested_part(buffer),
             None => self.read_disk(read).await?,
         };
-        if chunk.len() == CHUNK_BYTES_MAX {
-            self.begin_read_ahead(snapshot, start + CHUNK_BYTES_MAX as u64);
-        }
         self.wait_for_send_turn(&chunk).await;
         Ok(chunk)
-    }
-
-    /// The chunk that begins at `start`; `None` if there is no memory for it. Blocks.
-    fn read_whole_chunk(&self, snapshot: &Snapshot, start: u64) -> Result<Option<SharedBuffer>> {
-        let key = BufferKey::of_chunk(snapshot, start);
-        if let Some(buffer) = self.find_buffer(key) {
-            return Ok(Some(buffer));
-        }
-        let chunk_bytes = (snapshot.bytes() - start).min(CHUNK_BYTES_MAX as u64) as usize;
-        let Some(permit) = self.try_reserve(chunk_bytes) else { return Ok(None) };
-        Ok(Some(self.share_buffer(key, snapshot.read_at(start, chunk_bytes)?, None, permit)))
-    }
-
-    /// Reads the chunk that begins at `start`, and keeps it until it is requested or another one is read ahead.
-    fn begin_read_ahead(&self, snapshot: Arc<Snapshot>, start: u64) {
-        let used_bytes = BUFFER_BYTES_MAX - self.buffer_bytes.available_permits();
-        if start >= snapshot.bytes() || used_bytes > READ_AHEAD_BUFFER_BYTES_MAX {
-            return;
-        }
-        let (key, reader) = (BufferKey::of_chunk(&snapshot, start), self.clone());
-        let task = spawn(async move {
-            reader.read_disk(move |reader| reader.read_whole_chunk(&snapshot, start)).await
-        });
-        *lock(&self.read_ahead) = Some(ReadAhead { key, task });
     }
 
     /// Whole batches from the one that contains `offset` on: at least one, and otherwise up to `bytes_max`.

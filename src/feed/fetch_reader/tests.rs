@@ -35,29 +35,14 @@ fn logs_of(count: usize, records: usize) -> (Vec<Batch>, MetadataLog, MetadataLo
 
 #[tokio::test]
 async fn readers_of_one_chunk_share_its_buffer() {
-    let (snapshot, content) = snapshot_of(1);
+    let (snapshot, content) = snapshot_of(2);
     let reader = FetchReader::default();
     let read = || reader.read_chunk(Arc::clone(&snapshot), 0, 8 * MIB).map(Result::unwrap);
     let chunks = join_all((0..1_000).map(|_| read())).await;
-    assert!(chunks.iter().all(|chunk| *chunk == content));
+    assert!(chunks.iter().all(|chunk| *chunk == content[..MIB]));
     let buffers: BTreeSet<_> = chunks.iter().map(|chunk| chunk.as_ptr()).collect();
     assert_eq!(buffers.len(), 1);
     drop(chunks);
-    assert_eq!(reader.buffer_bytes.available_permits(), BUFFER_BYTES_MAX);
-}
-
-#[tokio::test]
-async fn download_gets_chunks_that_were_read_ahead_and_leaves_no_buffer() {
-    let (snapshot, content) = snapshot_of(4);
-    let reader = FetchReader::default();
-    let mut download = Vec::new();
-    while download.len() < content.len() {
-        let position = download.len() as u64;
-        let expected_key = (position > 0).then(|| BufferKey::of_chunk(&snapshot, position));
-        assert!(lock(&reader.read_ahead).as_ref().map(|it| it.key) == expected_key);
-        download.extend(reader.read_chunk(Arc::clone(&snapshot), position, MIB).await.unwrap());
-    }
-    assert!(download == content);
     assert_eq!(reader.buffer_bytes.available_permits(), BUFFER_BYTES_MAX);
 }
 
