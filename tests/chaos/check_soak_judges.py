@@ -114,6 +114,17 @@ def process_cases(folder: Path) -> Iterator[Case]:
     yield "a process that exits", soak_judge.exited([process]), "exited by itself"
 
 
+def copier_cases() -> Iterator[Case]:
+    def verdict(exception: str, cause: str, was_broker_isolated: bool) -> list[str]:
+        return [] if soak_judge.expected_copier_error(f"{exception} Caused by: {cause}", was_broker_isolated) else [cause]
+
+    state = "KafkaException: Cannot execute transactional method because we are in an error state"
+    yield "a timeout of the copier", verdict("TimeoutException", "", False), None
+    yield "a commit that an isolated broker rejects", verdict(state, "InvalidTxnStateException", True), None
+    yield "a rejected commit without an isolated broker", verdict(state, "InvalidTxnStateException", False), "InvalidTxnState"
+    yield "another error of the copier", verdict(state, "OutOfOrderSequenceException", True), "OutOfOrderSequence"
+
+
 def log_cases(folder: Path) -> Iterator[Case]:
     path = folder / "full.log"
     follower = LogFollower(Process("node", [], path), re.compile("panicked"), bytes_max=100)
@@ -132,7 +143,7 @@ def log_cases(folder: Path) -> Iterator[Case]:
 
 def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
-        cases = [*record_cases(), *range_cases(), *usage_cases(), *replica_cases()]
+        cases = [*record_cases(), *range_cases(), *usage_cases(), *replica_cases(), *copier_cases()]
         cases += [*process_cases(Path(folder)), *log_cases(Path(folder))]
     failures = [
         f"the judges are wrong about {what}: they report {problems}"

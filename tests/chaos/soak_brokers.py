@@ -39,7 +39,7 @@ class SoakRun:
         self.cluster, self.minutes = cluster, minutes
         self.faults = SoakFaults(seed, cluster)
         self.rng, self.counts = self.faults.rng, self.faults.counts
-        self.topics, self.clients = Topics(cluster, seed, rate), Clients(cluster)
+        self.topics, self.clients = Topics(cluster, seed, rate), Clients(cluster, lambda: self.faults.broker_isolations)
         self.monitor = Monitor(cluster, self.clients.all, minutes)
         self.thread_failures: list[str] = []
         threading.excepthook = lambda it: self.thread_failures.append("".join(traceback.format_exception(it.exc_value)))
@@ -200,14 +200,15 @@ class SoakRun:
         return soak_judge.exited(running) + self.clients.ask(RecordJudge.problems) + self.monitor.problems() + self.thread_failures
 
     def summary(self) -> str:
-        judge, topics = self.clients.judge, self.topics
+        judge, topics, errors = self.clients.judge, self.topics, self.clients.copier_errors
         faults = ", ".join(f"{count} {kind}" for kind, count in sorted(self.counts.items())) or "no faults"
         usage = "{} MB of memory, {} MB of disk, {} open files, {} threads".format(*self.monitor.most)
         return (
             f"{self.monitor.minute():.1f} minutes; {faults}; {self.monitor.elections()} elections; "
             f"{topics.created} topics created, {topics.deleted} deleted, {topics.altered} configuration changes; "
             f"{len(judge.acknowledged.values)} records acknowledged, {len(judge.consumed.values)} consumed, "
-            f"{len(judge.copied.values)} copied, {self.clients.copier_timeouts} timeouts of the copier; "
+            f"{len(judge.copied.values)} copied, {errors[soak_judge.TIMEOUTS]} timeouts of the copier, "
+            f"{errors[soak_judge.REJECTED_COMMITS]} of its commits rejected; "
             f"at most {usage}; levelling off: {self.growth}"
         )
 

@@ -1,12 +1,13 @@
 """Runs Kafka's VerifiableProducer, VerifiableConsumer and TransactionalMessageCopier, and gives their events to the judge."""
 
 import json
-import re
 import subprocess
 import threading
+from collections import Counter
 from collections.abc import Callable
 from typing import IO
 
+import soak_judge
 from soak_cluster import JAVA, WAIT_SECONDS, SoakCluster
 from soak_records import Event, Ranges, RecordJudge
 from soak_topics import COPY, INPUT
@@ -16,8 +17,6 @@ from harness.process import Process
 from harness.progress import note
 
 RECORDS_PER_SECOND, KEYS, RECORDS_PER_TRANSACTION = 10, 60, 20
-# The copier cannot be told to wait longer than 60 s for a broker.
-COPIER_TIMEOUT = re.compile("TimeoutException|timed out")
 # The line before the exception that ends the copier.
 FATAL_ERROR = b"Shutting down after unexpected error"
 # The verifiable producer does not retry by default.
@@ -40,7 +39,7 @@ class Tool(Process):
         super().__init__(name, command, stock.log_path(name))
         self.on_event, self.lock = on_event, lock
         self.reader = threading.Thread()
-        # The exception that has ended the last start.
+        # The exception that has ended the last start, followed by its causes.
         self.failure = ""
 
     def start(self, wait: bool = False) -> None:
@@ -60,6 +59,8 @@ class Tool(Process):
                     log.write(line)
                     if FATAL_ERROR in previous:
                         self.failure = line.decode(errors="replace").strip()
+                    elif self.failure and line.startswith(b"Caused by:"):
+                        self.failure += " " + line.decode(errors="replace").strip()
                 previous = line
 
 
@@ -68,11 +69,12 @@ class Clients:
 
     The copier exits when it has copied what was there at its start, so the run starts it again and again."""
 
-    def __init__(self, cluster: SoakCluster) -> None:
+    def __init__(self, cluster: SoakCluster, count_broker_isolations: Callable[[], int]) -> None:
         # The lock protects the judge.
         self.judge, self.lock = RecordJudge(), threading.Lock()
         self.copier_has_begun = False
-        self.copier_timeouts = 0
+        self.copier_errors: Counter[str] = Counter()
+        self.count_broker_isolations, self.isolations_before_copier = count_broker_isolations, 0
         servers = ["--bootstrap-server", cluster.at_brokers, "--command-config"]
         arguments = [*servers, cluster.client_file("load", "producer", PRODUCER_SETTINGS), "--topic", INPUT, "--acks=-1"]
         arguments += ["--throughput", str(RECORDS_PER_SECOND), "--repeating-keys", str(KEYS)]
@@ -95,21 +97,24 @@ class Clients:
         self.copier_has_begun |= event.get("consumed", 0) > 0
 
     def is_copier_running(self) -> bool:
-        """Ends the run if the copier has failed for another reason than a timeout."""
+        """Ends the run if the copier has failed for a reason that the faults do not explain."""
         status = self.copier.exit_status()
         if status is not None:
             self.copier.reader.join()
             self.copier.ensure_stopped()
             if status != 0:
-                if not COPIER_TIMEOUT.search(self.copier.failure):
+                was_broker_isolated = self.count_broker_isolations() > self.isolations_before_copier
+                kind = soak_judge.expected_copier_error(self.copier.failure, was_broker_isolated)
+                if kind is None:
                     raise SystemExit(f"the copier exited with status {status}, see {self.copier.log}: {self.copier.failure}")
-                self.copier_timeouts += 1
-                note(f"the copier has timed out: {self.copier.failure}")
+                self.copier_errors[kind] += 1
+                note(f"the copier has exited with an expected error: {self.copier.failure}")
         return self.copier.is_started()
 
     def ensure_copier_runs(self) -> None:
         if not self.is_copier_running():
             self.copier_has_begun = False
+            self.isolations_before_copier = self.count_broker_isolations()
             self.copier.start()
 
     def acknowledged(self) -> Ranges:

@@ -26,6 +26,8 @@ class SoakFaults(Nemesis):
         self.long_lived = self.any()
         self.counts: Counter[str] = Counter()
         self.stopping: list[Process] = []
+        # How often a running broker was kept from receiving metadata.
+        self.broker_isolations = 0
         self.faults = [
             (4, self.kill_leader),
             (2, self.kill_any),
@@ -110,6 +112,18 @@ class SoakFaults(Nemesis):
         super().net(rules)
         note("  cut: " + " ".join(f"{it['from']}>{it['to']}" for it in rules))
         self.counts["network cuts"] += 1
+
+    def pause_broker(self) -> None:
+        super().pause_broker()
+        self.broker_isolations += 1
+
+    def broker_without_controllers(self) -> None:
+        super().broker_without_controllers()
+        self.broker_isolations += 1
+
+    def broker_hears_no_controller(self) -> None:
+        super().broker_hears_no_controller()
+        self.broker_isolations += 1
 
     def stop_broker(self) -> None:
         self.stop(self.broker())

@@ -1,4 +1,4 @@
-"""Judges the cluster of a soak run with brokers: its replicas, its processes, and the growth of the controllers' usage."""
+"""Judges the cluster of a soak run with brokers: its replicas, its processes, the copier's errors, and the growth of the controllers' usage."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
@@ -13,6 +13,8 @@ JUDGED_MINUTES_MIN = 60
 # How far the level of the last third of a run may be above that of the middle third.
 GROWTH_MAX = Usage(memory_mb=8, disk_mb=8, open_files=10, threads=4)
 SAMPLES_MIN = 20
+# The kinds of errors with which the copier may exit.
+TIMEOUTS, REJECTED_COMMITS = "timeouts", "rejected commits"
 
 
 class Sample(NamedTuple):
@@ -25,6 +27,18 @@ def out_of_sync(isrs: Mapping[str, Sequence[int]]) -> list[str]:
     if not isrs:
         return ["the brokers describe no partition"]
     return [f"{name} has the in-sync replicas {isr}" for name, isr in isrs.items() if len(isr) != REPLICAS]
+
+
+def expected_copier_error(exception: str, was_broker_isolated: bool) -> str | None:
+    """The kind of an error that the copier can also meet with Apache's controller; None for any other error."""
+    # The copier cannot be told to wait longer than 60 s for a broker.
+    if "TimeoutException" in exception or "timed out" in exception:
+        return TIMEOUTS
+    # A broker without new metadata still acts as the transaction coordinator. It does not know the transaction that
+    # its successor has begun, and rejects the commit. The next start of the copier aborts that transaction.
+    if was_broker_isolated and "InvalidTxnStateException" in exception:
+        return REJECTED_COMMITS
+    return None
 
 
 def exited(processes: Iterable[Process]) -> list[str]:
