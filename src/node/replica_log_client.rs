@@ -24,24 +24,42 @@ use crate::rules::replica_logs::log_search::{DivergingEpoch, LogSearch};
 use crate::rules::replica_logs::{LogQuery, QueryFailure, QueryResult};
 
 const EARLIEST_TIMESTAMP: i64 = -2;
+/// After a throttled Fetch, the next attempt has this many times fewer partitions, but no fewer than the minimum.
+const THROTTLE_DIVISOR: usize = 4;
+const THROTTLED_PARTITIONS_MIN: usize = 20;
+
+/// A broker sends an empty response in place of one that would exceed the quota, and then mutes the connection.
+#[derive(Debug, thiserror::Error)]
+#[error("the quota consumer_byte_rate of the controller's principal is too low")]
+pub(super) struct Throttled;
 
 /// The search in one log, or the reason why it has ended without a result.
 type Search = (LogQuery, Result<LogSearch, QueryFailure>);
 
-/// One result for each query, in their order. The queries of a topic must be consecutive.
+/// One result for each query, in their order. The queries of a topic must be consecutive. Under a quota, only the first
+/// queries get an answer.
 pub(super) async fn query_logs(
     connector: &BrokerConnector,
     image: &Image,
     broker: &BrokerRegistration,
     queries: &[LogQuery],
 ) -> Vec<QueryResult> {
-    let results = match connect(connector, broker).await {
-        Err(failure) => Err(failure),
-        Ok(mut client) => search_logs(&mut client, image, queries)
-            .await
-            .map_err(|error| QueryFailure::failed(format!("{error:#}"))),
+    let mut count = queries.len();
+    let (mut results, failure) = loop {
+        let mut client = match connect(connector, broker).await {
+            Ok(client) => client,
+            Err(failure) => break (Vec::new(), failure),
+        };
+        match search_logs(&mut client, image, &queries[..count]).await {
+            Ok(results) => break (results, QueryFailure::failed(Throttled.to_string())),
+            Err(error) if error.is::<Throttled>() && count > THROTTLED_PARTITIONS_MIN => {
+                count = THROTTLED_PARTITIONS_MIN.max(count / THROTTLE_DIVISOR);
+            }
+            Err(error) => break (Vec::new(), QueryFailure::failed(format!("{error:#}"))),
+        }
     };
-    results.unwrap_or_else(|failure| vec![Err(failure); queries.len()])
+    results.resize(queries.len(), Err(failure));
+    results
 }
 
 async fn connect(
@@ -143,6 +161,7 @@ async fn fetch_epochs(client: &mut KafkaClient, searches: &mut [Search]) -> Resu
     let request = FetchRequest::default().with_max_bytes(1).with_topics(topics.collect());
     let response = send_checked(client, &FETCH_RESPONSE, FETCH_VERSION, &request).await?;
     ensure!(response.error_code == 0, "Fetch failed with error code {}", response.error_code);
+    ensure!(response.throttle_time_ms == 0 || !response.responses.is_empty(), Throttled);
     let mut results = BTreeMap::new();
     for topic in &response.responses {
         for it in &topic.partitions {

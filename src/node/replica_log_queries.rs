@@ -1,8 +1,8 @@
 //! Keeps the active controller informed about the logs of partitions without a leader (`rules/replica_logs.rs`). It sends
 //! no request while all partitions have leaders. Each broker is asked on its own, so a silent one delays no other.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use futures::{FutureExt, StreamExt};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::replica_log_client::query_logs;
+use super::replica_log_client::{Throttled, query_logs};
 use crate::client::broker_client::BrokerConnector;
 use crate::controller::large_reads::LargeReadQueue;
 use crate::environment::spawn_blocking;
@@ -78,6 +78,7 @@ impl ReplicaLogQueries {
         // The queries of a broker stay due until their results are stored.
         let mut open_part_counts: BTreeMap<BrokerId, usize> = BTreeMap::new();
         let mut attempts = SelectAll::new();
+        let (throttle_reason, mut throttled_brokers) = (Throttled.to_string(), BTreeSet::new());
         loop {
             let began = Instant::now();
             if let Some(state) = self.state_with_offline_partitions() {
@@ -100,10 +101,20 @@ impl ReplicaLogQueries {
                 }
             } else if !self.logs.borrow().is_empty() {
                 self.logs.send_replace(Arc::default());
+                throttled_brokers.clear();
             }
             let next_search = Instant::now() + SEARCH_INTERVAL.max(began.elapsed() * PAUSE_FACTOR);
             while let Ok(Some(result)) = timeout_at(next_search, attempts.next()).await {
                 open_part_counts.entry(result.1).and_modify(|count| *count -= 1);
+                if matches!(result.2.last(), Some((_, Err(it))) if *it.reason == throttle_reason)
+                    && throttled_brokers.insert(result.1)
+                {
+                    tracing::warn!(
+                        broker = result.1.0,
+                        reason = %Throttled,
+                        "cannot ask a broker for all logs at once; offline partitions may be elected without a comparison"
+                    );
+                }
                 self.store(result).await;
             }
             open_part_counts.retain(|_, count| *count > 0);

@@ -198,21 +198,30 @@ impl MutationQuota {
     }
 }
 
-/// The most specific quota of the caller, and the owner of its bucket. Quotas for user and client id come
-/// first, then those for users, then those for client ids; within each, names come before defaults
-/// (`ClientQuotaManager.DefaultQuotaCallback.quotaLimit`, 4.3.1).
+/// The mutation quota of the caller, and the owner of its bucket.
 fn find_quota(ctx: &DecisionContext<'_>) -> Option<(QuotaOwner, f64)> {
     // Most clusters have no quotas; then no keys need to be created.
     ctx.image.quotas().next()?;
     let principal = &ctx.caller.principal;
     let user = principal.split_once(':').map_or(&**principal, |(_, name)| name);
     let client_id = ctx.caller.client_id.as_deref().unwrap_or_default();
+    most_specific_quota(ctx.image, CONTROLLER_MUTATION_RATE, user, client_id)
+}
+
+/// Quotas for user and client id come first, then those for users, then those for client ids; within each, names come
+/// before defaults (`ClientQuotaManager.DefaultQuotaCallback.quotaLimit`, 4.3.1).
+pub(crate) fn most_specific_quota(
+    image: &Image,
+    key: &str,
+    user: &str,
+    client_id: &str,
+) -> Option<(QuotaOwner, f64)> {
     // By name, by default, or not part of the quota.
     let users = [Some(Some(user)), Some(None), None];
     let clients = [Some(Some(client_id)), Some(None), None];
     users.iter().find_map(|by_user| {
         clients.iter().find_map(|by_client| {
-            let rate = quota_rate(ctx.image, *by_user, *by_client)?;
+            let rate = quota_rate(image, key, *by_user, *by_client)?;
             let owner = QuotaOwner {
                 user: by_user.map(|_| user.to_owned()),
                 client_id: by_client.map(|_| client_id.to_owned()),
@@ -224,6 +233,7 @@ fn find_quota(ctx: &DecisionContext<'_>) -> Option<(QuotaOwner, f64)> {
 
 fn quota_rate(
     image: &Image,
+    key: &str,
     user: Option<Option<&str>>,
     client_id: Option<Option<&str>>,
 ) -> Option<f64> {
@@ -233,7 +243,7 @@ fn quota_rate(
         user.map(|name| part(QuotaEntity::USER, name)),
     ];
     let entity = QuotaEntity(parts.into_iter().flatten().collect());
-    image.quota(&entity)?.get(CONTROLLER_MUTATION_RATE).copied()
+    image.quota(&entity)?.get(key).copied()
 }
 
 #[cfg(test)]

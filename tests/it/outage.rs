@@ -1,6 +1,7 @@
 //! Elections after a power loss, with a real node and stand-ins that answer the requests for their logs.
 
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kafka_protocol::messages::assign_replicas_to_dirs_request::{
@@ -63,6 +64,17 @@ async fn best_log_is_elected_after_a_power_loss() {
     let mut outage = Outage::begin(&env, topics, "").await.unwrap();
     let time = outage.recover_by_comparison().await.unwrap();
     println!("{} partitions in {time:?}", topics * PARTITIONS_PER_TOPIC);
+}
+
+#[tokio::test]
+async fn logs_are_compared_in_smaller_requests_under_a_quota() {
+    let env = environment();
+    let mut outage = Outage::begin(&env, 1, "").await.unwrap();
+    outage.brokers[1].fetched_partitions_max.store(60, Ordering::Relaxed);
+    outage.recover_by_comparison().await.unwrap();
+    let address = outage.cluster.nodes[0].http_address().await.unwrap();
+    let topic = http_get(&address, "/v1/topics/t0").await.unwrap().json();
+    assert!(topic["partitions"].as_array().unwrap().iter().all(|it| it["leader"] == 2), "{topic}");
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! A controller and three stand-ins for brokers that lose power together. The stand-ins answer the requests for the ends of
 //! their logs as stock brokers do.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -56,6 +57,8 @@ pub struct StandIn {
     pub port: u16,
     /// Its broker epoch.
     pub epoch: i64,
+    /// A Fetch with more partitions is throttled.
+    pub fetched_partitions_max: Arc<AtomicUsize>,
     log: Arc<Mutex<LogEnd>>,
     server: JoinHandle<()>,
 }
@@ -150,14 +153,29 @@ impl StandIn {
         let port = listener.local_addr()?.port();
         let log = Arc::new(Mutex::new((-1, 0)));
         let served_log = Arc::clone(&log);
+        let fetched_partitions_max = Arc::new(AtomicUsize::new(usize::MAX));
+        let quota = Arc::clone(&fetched_partitions_max);
         let server = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
                 while connections.try_join_next().is_some() {}
-                connections.spawn(serve(stream, id, Arc::clone(&served_log)));
+                connections.spawn(serve(
+                    stream,
+                    id,
+                    Arc::clone(&served_log),
+                    quota.load(Ordering::Relaxed),
+                ));
             }
         });
-        Ok(Self { id, directory: Uuid::new_v4(), port, epoch: -1, log, server })
+        Ok(Self {
+            id,
+            directory: Uuid::new_v4(),
+            port,
+            epoch: -1,
+            fetched_partitions_max,
+            log,
+            server,
+        })
     }
 
     /// Sets the last leader epoch and the end offset of all its logs. They begin empty.
@@ -217,7 +235,12 @@ fn create_topic_request(number: i32) -> CreateTopicsRequest {
 }
 
 /// Answers the requests of one connection.
-async fn serve(mut stream: TcpStream, id: i32, log: Arc<Mutex<LogEnd>>) -> Result<()> {
+async fn serve(
+    mut stream: TcpStream,
+    id: i32,
+    log: Arc<Mutex<LogEnd>>,
+    partitions_max: usize,
+) -> Result<()> {
     loop {
         let mut frame = vec![0; stream.read_u32().await? as usize];
         stream.read_exact(&mut frame).await?;
@@ -237,7 +260,8 @@ async fn serve(mut stream: TcpStream, id: i32, log: Arc<Mutex<LogEnd>>) -> Resul
                 list_offsets(Decodable::decode(&mut frame, version)?, log).encode(&mut out, version)
             }
             FetchRequest::KEY => {
-                fetch(&Decodable::decode(&mut frame, version)?, log).encode(&mut out, version)
+                fetch(&Decodable::decode(&mut frame, version)?, log, partitions_max)
+                    .encode(&mut out, version)
             }
             key => bail!("a stand-in does not answer API {key}"),
         }?;
@@ -276,7 +300,10 @@ fn list_offsets(request: ListOffsetsRequest, (_, offset): LogEnd) -> ListOffsets
     ListOffsetsResponse::default().with_topics(topics.collect())
 }
 
-fn fetch(request: &FetchRequest, (epoch, offset): LogEnd) -> FetchResponse {
+fn fetch(request: &FetchRequest, (epoch, offset): LogEnd, partitions_max: usize) -> FetchResponse {
+    if request.topics.iter().map(|it| it.partitions.len()).sum::<usize>() > partitions_max {
+        return FetchResponse::default().with_throttle_time_ms(10_000);
+    }
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter().map(|partition| {
             let data = PartitionData::default().with_partition_index(partition.partition);

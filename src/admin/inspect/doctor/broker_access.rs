@@ -13,8 +13,10 @@ use super::broker_probe::{BrokerProbe, FailureKind, ProbeFailure};
 use crate::admin::backup::fetch_cluster_state::ClusterState;
 use crate::client::broker_client::BrokerConnector;
 use crate::describe::many;
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, COMMAND_CLIENT_ID};
 use crate::rules::maintenance::stop_check::nodes_text;
+use crate::rules::mutation_quota::most_specific_quota;
+use crate::settings::sasl::OutboundLogin;
 use crate::settings::{LOG_COMPARISON_KEY, Settings};
 use crate::sockets::open_files::OpenFileBudget;
 
@@ -25,6 +27,8 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(20);
 const ALL_PROBES_TIMEOUT: Duration = Duration::from_secs(120);
 /// Most brokers with the same kind of failure that get a finding each. One more finding names the others.
 const DETAILED_BROKERS_MAX: usize = 3;
+/// The `consumer_byte_rate` that a comparison needs for each replica of a broker: up to ten responses of 50 bytes in 10 seconds.
+const BYTE_RATE_PER_REPLICA: usize = 50;
 
 /// `cluster` has the listeners of the brokers, or the cause for which they are unknown; `None`: the cluster is new.
 pub(super) async fn check_brokers(
@@ -80,6 +84,7 @@ async fn probe_brokers(findings: &mut Findings, probe: &BrokerProbe<'_>, time_li
     if brokers.is_empty() {
         return add_not_checked(findings, "no broker runs. Repeat this when they do");
     }
+    check_quota(findings, probe);
     let deadline = Instant::now() + time_limit;
     let mut pending_brokers: BTreeSet<_> = brokers.iter().map(|broker| broker.id).collect();
     let mut probes = Vec::new();
@@ -125,6 +130,28 @@ async fn probe_brokers(findings: &mut Findings, probe: &BrokerProbe<'_>, time_li
             count => format!("Read is checked for {count} of {}", many(topic_count, "topic")),
         };
         findings.add_passed(CATEGORY, format!("this node can ask {brokers}; {permissions}"));
+    }
+}
+
+/// Brokers count the queries as a consumer's. They derive the user of a certificate or a token by their own rules, so only the
+/// default quotas are checked for those.
+fn check_quota(findings: &mut Findings, probe: &BrokerProbe<'_>) {
+    let (image, security) = (probe.image, probe.security.at(""));
+    let (user, condition) = match security.sasl.as_ref().and_then(|it| it.outbound.as_ref()) {
+        Some(OutboundLogin::Password(_, login)) => (&*login.username, ""),
+        None if security.tls.is_none() => ("ANONYMOUS", ""),
+        _ => ("", ", unless that user has a quota of its own"),
+    };
+    let replica_count = image.brokers().map(|it| image.replica_count(it.id)).max().unwrap_or(0);
+    let needed_rate = replica_count * BYTE_RATE_PER_REPLICA;
+    let quota = most_specific_quota(image, "consumer_byte_rate", user, COMMAND_CLIENT_ID);
+    if let Some((_, rate)) = quota.filter(|(_, rate)| *rate < needed_rate as f64) {
+        let text = format!(
+            "the quota consumer_byte_rate={rate} is too low to ask a broker for {}. Set at least {needed_rate} for the user of \
+             yakt.moves.client.config, or ANONYMOUS without a login, with the client id {COMMAND_CLIENT_ID}{condition}",
+            many(replica_count, "log")
+        );
+        findings.add_warning(CATEGORY, text);
     }
 }
 

@@ -19,7 +19,7 @@ use tokio::net::TcpListener;
 
 use super::*;
 use crate::admin::inspect::Severity;
-use crate::records::{BrokerEndpoint, RegisterBrokerRecord};
+use crate::records::{BrokerEndpoint, ClientQuotaRecord, EntityData, RegisterBrokerRecord};
 use crate::rules::test_cluster::{CLUSTER_ID, TestCluster, topic_id};
 use crate::security::ConnectionSecurity;
 
@@ -130,6 +130,40 @@ async fn probe_cluster(cluster: &TestCluster, time_limit: Duration) -> Vec<(Seve
 
 async fn listen() -> TcpListener {
     TcpListener::bind("127.0.0.1:0").await.unwrap()
+}
+
+#[tokio::test]
+async fn low_consumer_quota_is_named_until_the_remedy_is_applied() {
+    let mut cluster = TestCluster::new().with_brokers(1).with_topic("a", &[&[1][..]; 400]);
+    let steps = [
+        (&[("user", Some("tenant"))][..], 1.0, false),
+        (&[("user", None)], 1024.0, true),
+        (&[("user", Some("ANONYMOUS")), ("client-id", Some("yakt"))], 20_000.0, false),
+    ];
+    for (parts, value, is_named) in steps {
+        let entity = parts.iter().map(|(kind, name)| EntityData {
+            entity_type: (*kind).to_owned(),
+            entity_name: name.map(str::to_owned),
+        });
+        let key = "consumer_byte_rate".to_owned();
+        cluster.write_records([ClientQuotaRecord {
+            entity: entity.collect(),
+            key,
+            value,
+            remove: false,
+        }]);
+        let connector = BrokerConnector::from_settings(&Arc::default()).unwrap();
+        let (security, image) = (&ConnectionSecurity::none(), &cluster.image);
+        let mut findings = Findings::default();
+        check_quota(
+            &mut findings,
+            &BrokerProbe { connector: &connector, security, cluster_id: CLUSTER_ID, image },
+        );
+        let text =
+            "consumer_byte_rate=1024 is too low to ask a broker for 400 logs. Set at least 20000";
+        let matches: Vec<_> = lines(findings).iter().map(|it| it.1.contains(text)).collect();
+        assert_eq!(matches, vec![true; usize::from(is_named)], "{parts:?}");
+    }
 }
 
 #[tokio::test]
