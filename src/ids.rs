@@ -59,8 +59,8 @@ pub mod directory {
     pub const UNASSIGNED: Uuid = Uuid::from_u128(1);
     /// The directory failed.
     pub const LOST: Uuid = Uuid::from_u128(2);
-    /// YAKt's mark for a replica that was created again in another directory while its partition had no leader. To Kafka it
-    /// is a directory that is not online.
+    /// YAKt's mark for a replica whose directory has changed while it was in the ELR, or its partition had no leader. To Kafka
+    /// it is a directory that is not online.
     pub(crate) const REPLACED: Uuid = Uuid::from_bytes(*b"yakt-replaced-id");
 
     /// Whether Kafka reserves this id.

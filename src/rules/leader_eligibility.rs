@@ -222,7 +222,11 @@ impl<'a> LeaderEligibility<'a> {
 impl TopicElectionConfig {
     /// Reads the configuration of this topic. The number of replicas of its first partition limits `min_isr`
     /// (`ReplicationControlManager.getTopicEffectiveMinIsr`, 4.3.1).
-    fn from_topic(topic: TopicView<'_>, image: &Image, layers: &ConfigLayers<'_>) -> Self {
+    pub(super) fn from_topic(
+        topic: TopicView<'_>,
+        image: &Image,
+        layers: &ConfigLayers<'_>,
+    ) -> Self {
         let replicas = topic.partition(0).or_else(|| topic.partitions().next());
         let replicas = replicas.map_or(0, |partition| partition.replicas().len());
         let resource = ConfigResource::topic(topic.name());

@@ -2,17 +2,17 @@
 //!
 //! Kafka elects the last leader when it returns, even with an empty disk, and in an unclean election the first running
 //! replica. All other replicas then truncate their logs to the leader's. Kafka's choice is the default here too. Another
-//! replica leads only if its log [is provably better](Candidate::is_better_than), and the election waits only for such logs:
+//! replica leads only if it is complete, or if the reported logs of both [prove it better](Candidates::can_replace).
 //!
 //! | the election waits for | until |
 //! |---|---|
 //! | the answers of running replicas | 25 seconds after Kafka would elect |
-//! | a replica that may have records which the last leader had not flushed | `yakt.log.comparison.wait.ms` |
-//! | a replica that may have records, if Kafka's choice has lost its directory | it answers, or an operator elects |
+//! | a replica that may have records which Kafka's choice has lost | `yakt.log.comparison.wait.ms` |
+//! | the same, if Kafka's choice has changed its directory and has reported no record | both answer, or an operator elects |
 //!
-//! Two marks in Kafka's records carry over a failover what a registration has shown. A replica that was created again in
-//! another directory has the directory [`directory::REPLACED`] until its partition has a leader. Without ELR, a partition
-//! whose last replica in sync has shut down uncleanly is *recovering* before it has a leader.
+//! Two marks in Kafka's records carry over a failover what a registration has shown. A replica whose directory has changed
+//! has the directory [`directory::REPLACED`]. Its log may be empty or complete, so the mark delays elections and decides
+//! none. Without ELR, a partition whose last replica in sync has shut down uncleanly is *recovering* before it has a leader.
 
 mod candidates;
 pub(crate) mod election_plan;
@@ -40,8 +40,10 @@ pub(super) enum UncleanElection {
     Forbidden,
     /// `unclean.leader.election.enable`.
     Configured,
-    /// An ElectLeaders request, or `yakt elect`.
+    /// An ElectLeaders request, which gives up the replicas that are down.
     Requested,
+    /// `yakt elect`.
+    Command,
 }
 
 /// The result of an election.
@@ -60,102 +62,106 @@ impl Candidates<'_> {
         kafkas_choice: Option<BrokerId>,
         unclean: UncleanElection,
     ) -> ElectionOutcome {
-        // Kafka would have elected a last leader that has run, whatever has happened during the wait.
-        let earlier_choice = || {
-            let has_run = |it: &&Candidate<'_>| it.is_running || it.log.is_some();
-            self.last_leader().filter(has_run).filter(|_| !self.iter().any(|it| it.is_complete))
-        };
-        let Some(choice) = kafkas_choice.and_then(|id| self.find(id)).or_else(earlier_choice)
+        // Kafka would have elected the first of these that has run, whatever has happened during the wait.
+        let is_open = self.allows_unclean && unclean != UncleanElection::Forbidden;
+        let choices = self.iter().filter(|it| match it.is_running {
+            true => it.is_eligible || is_open || Some(it.broker) == kafkas_choice,
+            false => it.is_eligible && !it.is_complete && it.log.is_some(),
+        });
+        let Some(choice) =
+            choices.min_by_key(|it| (!it.is_running, self.runs_since(it), !it.is_eligible))
         else {
             return self.elect_without_kafkas_choice();
         };
-        let best = self.best_replica(choice, unclean);
-        let may_erase_records = match unclean {
-            UncleanElection::Forbidden => choice.has_lost_directory(),
-            UncleanElection::Configured => self.have_all_lost_their_directories(),
-            UncleanElection::Requested => false,
-        };
-        let missing = self.brokers(|it| may_erase_records && self.may_have_more(it, best));
-        match self.limited_wait(choice, unclean) {
-            Some(wait) => ElectionOutcome::LimitedWait(wait),
-            None if !missing.is_empty() => ElectionOutcome::UnlimitedWait(missing),
-            None if !best.is_running => ElectionOutcome::UnlimitedWait(vec![best.broker]),
-            None => ElectionOutcome::Leader(best.broker),
+        if let Some(wait) = self.limited_wait(choice, unclean) {
+            return ElectionOutcome::LimitedWait(wait);
+        }
+        let best = self.best_replacement(choice).unwrap_or(choice);
+        let awaited = self.brokers(|it| match it.is_running {
+            is_running if it.broker == best.broker => !is_running,
+            false if unclean == UncleanElection::Requested => false,
+            _ => self.is_endangered(it, choice, best, unclean),
+        });
+        if awaited.is_empty() {
+            ElectionOutcome::Leader(best.broker)
+        } else {
+            ElectionOutcome::UnlimitedWait(awaited)
         }
     }
 
-    /// Kafka waits for a complete replica or the last leader, and so does YAKt. If there is neither, Kafka waits for an
-    /// operator and all logs stay as they are. Then only a log that contains all others can lead.
+    /// Kafka waits for an eligible replica, and so does YAKt. If there is none, Kafka waits for an operator and all logs
+    /// stay as they are. Then only a log that contains all others can lead.
     fn elect_without_kafkas_choice(&self) -> ElectionOutcome {
-        let awaited = [
-            self.brokers(|it| it.is_complete),
-            self.brokers(|it| it.is_last_leader),
-            self.brokers(|it| it.log.is_none()),
-        ];
-        let awaited = awaited.into_iter().find(|brokers| !brokers.is_empty());
+        let has_eligible = self.iter().any(|it| it.is_eligible);
+        let awaited = self.brokers(|it| if has_eligible { it.is_eligible } else { it.is_silent() });
         let contains_all = |it: &&Candidate<'_>| {
-            self.iter().all(|other| it.contains(other) && self.keeps_deletions(it, other))
+            self.iter().all(|other| it.contains(other) && self.has_acceptable_start(it, other))
         };
-        match best_log(self.iter().filter(contains_all)).filter(|_| awaited.is_none()) {
+        match best_log(self.iter().filter(contains_all)).filter(|_| awaited.is_empty()) {
             Some(best) => ElectionOutcome::Leader(best.broker),
-            None => ElectionOutcome::UnlimitedWait(awaited.unwrap_or_default()),
+            None => ElectionOutcome::UnlimitedWait(awaited),
         }
     }
 
-    /// Kafka's choice, or the best of the running replicas that can replace it.
-    fn best_replica<'c>(
-        &'c self,
-        choice: &'c Candidate<'c>,
-        unclean: UncleanElection,
-    ) -> &'c Candidate<'c> {
-        let running = || self.iter().filter(|it| it.is_running);
-        // If the topic allows unclean elections, Kafka would have elected this replica before the last leader returned.
-        let earlier_choice = running()
-            .find(|it| {
-                unclean == UncleanElection::Configured && self.has_started_before(it, choice)
-            })
-            .filter(|_| choice.is_last_leader);
-        let proven = best_log(running().filter(|it| {
-            let is_earlier_choice = earlier_choice.is_some_and(|first| first.broker == it.broker);
-            it.is_better_than(choice) && (is_earlier_choice || self.keeps_deletions(it, choice))
-        }));
-        if unclean == UncleanElection::Forbidden || proven.is_some() || !choice.is_blank() {
-            return proven.unwrap_or(choice);
-        }
-        // An unclean election prefers any log that may have records to a blank one, also without an answer.
-        let others = || running().filter(|it| !it.is_blank());
-        best_log(others())
-            .or_else(|| others().min_by_key(|it| it.last_sync.ms_before_outage))
-            .unwrap_or(choice)
+    /// The best log that can replace Kafka's choice. Among equal ones, that which keeps the oldest records of the choice.
+    fn best_replacement(&self, choice: &Candidate<'_>) -> Option<&Candidate<'_>> {
+        let replacements = || self.iter().filter(|it| self.can_replace(it, choice));
+        let best = best_log(replacements())?;
+        best_log(replacements().filter(|it| it.contains(best) && it.has_records_of(choice)))
+            .or(Some(best))
     }
 
-    /// Whether all running replicas have lost their directories. An empty log in an old one shows that the partition may
-    /// never have had records.
-    fn have_all_lost_their_directories(&self) -> bool {
-        self.iter().filter(|it| it.is_running).all(Candidate::has_lost_directory)
+    /// Whether this replica has all records of Kafka's choice that may have been acknowledged, and more. Equal logs
+    /// suffice if Kafka's choice has failed again.
+    fn can_replace(&self, candidate: &Candidate<'_>, choice: &Candidate<'_>) -> bool {
+        let [end, choice_end] = [candidate, choice].map(|it| it.log.map(|log| log.end_offset));
+        let has_more = match candidate.contains(choice) {
+            true => end > choice_end || (end == choice_end && !choice.is_running),
+            false => candidate.supersedes(choice),
+        };
+        candidate.is_running && has_more && self.has_acceptable_start(candidate, choice)
     }
 
-    /// Whether this replica has no record that was deleted from the other one on request.
-    ///
-    /// Each broker applies retention on its own, so the starts of logs differ. But DeleteRecords waits for all unfenced
-    /// replicas. So a replica has every such deletion if it was fenced together with a last leader that had been silent for
-    /// a whole session, unless it has forgotten the start of its log.
-    fn keeps_deletions(&self, candidate: &Candidate<'_>, other: &Candidate<'_>) -> bool {
+    /// Whether this log can take the place of the other one, judged by where they begin. Each broker applies retention on its
+    /// own, so starts differ. But no answer tells retention from DeleteRecords, or from segments that were deleted by hand.
+    fn has_acceptable_start(&self, candidate: &Candidate<'_>, other: &Candidate<'_>) -> bool {
+        let Some((log, other_log)) = candidate.log.zip(other.log) else { return false };
         let LastSync { was_fenced, ms_before_outage, .. } = candidate.last_sync;
-        let has_failed_together = was_fenced
-            && ms_before_outage < self.ctx.settings.broker_session_timeout_ms / 2
-            && !self.has_host_survived();
-        candidate.log.zip(other.log).is_some_and(|(log, other_log)| {
-            log.start_offset >= other_log.start_offset
-                || (has_failed_together && log.has_epoch_at_start)
-        })
+        let has_failed_together =
+            was_fenced && ms_before_outage < self.ctx.settings.broker_session_timeout_ms / 2;
+        if log.start_offset < other_log.start_offset {
+            // DeleteRecords waits for all unfenced replicas, and a last leader without power was silent for a whole session.
+            return has_failed_together && log.has_epoch_at_start && !self.has_host_survived();
+        }
+        // The oldest records are given up only for the newest ones, which a power loss has taken from the last leader.
+        let has_lost_end =
+            candidate.follows_last_leader || log.high_watermark > other_log.end_offset;
+        let is_power_loss = other.is_last_leader
+            && !is_clean(self.partition, other.broker)
+            && !self.has_host_survived()
+            && (has_failed_together || has_lost_end);
+        !log.lacks_start_of(other_log) || is_power_loss || !other.is_running
     }
 
-    /// Whether a replica may have acknowledged records that `best` lacks, although no comparison shows it.
-    fn may_have_more(&self, candidate: &Candidate<'_>, best: &Candidate<'_>) -> bool {
+    /// Whether a changed directory forbids the election of `best`, because it could erase records of this replica.
+    fn is_endangered(
+        &self,
+        candidate: &Candidate<'_>,
+        choice: &Candidate<'_>,
+        best: &Candidate<'_>,
+        unclean: UncleanElection,
+    ) -> bool {
         let flushed_ms = best.last_sync.ms_before_outage.saturating_add(self.last_minute_ms());
-        let is_recent = candidate.last_sync.ms_before_outage <= flushed_ms;
-        !candidate.is_blank() && (best.is_blank() || (candidate.log.is_none() && is_recent))
+        let may_have_more = if unclean == UncleanElection::Forbidden {
+            let is_recent = candidate.last_sync.ms_before_outage <= flushed_ms;
+            best.may_be_new() || (candidate.is_silent() && is_recent)
+        } else {
+            choice.log.is_none() || self.iter().all(|it| it.is_silent() || it.may_be_new())
+        };
+        let is_unproven = candidate.broker != choice.broker && !best.has_records_of(candidate);
+        let is_deferred = is_deferred(self.partition, candidate.broker, self.allows_unclean);
+        (is_deferred && candidate.is_silent() && is_unproven)
+            || (choice.may_be_new() && may_have_more && !candidate.is_blank())
     }
 }
 
@@ -181,15 +187,14 @@ fn best_log<'c>(candidates: impl Iterator<Item = &'c Candidate<'c>>) -> Option<&
 pub(crate) fn awaited_brokers(ctx: &ReadContext<'_>, view: PartitionView<'_>) -> Vec<BrokerId> {
     let partition = view.to_owned();
     let is_down = |id: BrokerId| ctx.image.broker(id).is_none_or(|broker| !broker.is_active());
-    let has_complete_replica = partition.replicas.iter().any(|id| is_complete(&partition, *id));
+    let is_eligible = |id: BrokerId| is_eligible(&partition, last_leader(&partition), id);
+    let mut eligible = partition.replicas.iter().filter(|id| is_eligible(**id)).peekable();
+    let waits_as_kafka = eligible.peek().is_some()
+        && eligible
+            .all(|id| !is_marked(&partition, *id) && (is_down(*id) || is_clean(&partition, *id)));
     let compares_logs = ctx.settings.compares_logs() && ctx.settings.yakt_moves_sizes;
-    let is_needed = |id: BrokerId| match last_leader(&partition) {
-        _ if has_complete_replica => is_complete(&partition, id),
-        Some(leader) if partition.directory(leader) == Some(directory::REPLACED) => {
-            compares_logs || id == leader
-        }
-        Some(leader) if is_down(leader) => id == leader,
-        _ => compares_logs && ctx.image.broker(id).is_some(),
+    let is_needed = |id: BrokerId| {
+        is_eligible(id) || (compares_logs && !waits_as_kafka && ctx.image.broker(id).is_some())
     };
     partition.replicas.iter().copied().filter(|id| is_needed(*id) && is_down(*id)).collect()
 }
@@ -207,7 +212,7 @@ pub(super) fn may_need_comparison(view: PartitionView<'_>) -> bool {
         || view.directories().contains(&directory::REPLACED)
 }
 
-/// Whether a broker that assigns a replica to an online directory has lost the directory that held it before.
+/// Whether a broker that assigns a replica to an online directory no longer has the directory that held it before.
 pub(crate) fn is_directory_replaced(
     ctx: &DecisionContext<'_>,
     partition: &Partition,
@@ -222,10 +227,24 @@ pub(crate) fn is_directory_replaced(
             .is_some_and(|(it, old_dir)| is_online(it, new_dir) && !is_online(it, old_dir))
 }
 
-fn is_complete(partition: &Partition, broker: BrokerId) -> bool {
-    let is_in_sync = partition.isr.contains(&broker) && !partition.recovering;
-    (is_in_sync || partition.elr.contains(&broker))
-        && partition.directory(broker) != Some(directory::REPLACED)
+/// Whether Kafka may already have elected this replica, for which YAKt waits because its directory has changed.
+pub(super) fn is_deferred(partition: &Partition, broker: BrokerId, allows_unclean: bool) -> bool {
+    is_marked(partition, broker)
+        && (allows_unclean || is_eligible(partition, last_leader(partition), broker))
+}
+
+/// Whether Kafka elects this replica when it runs, also without unclean elections.
+fn is_eligible(partition: &Partition, last_leader: Option<BrokerId>, broker: BrokerId) -> bool {
+    is_clean(partition, broker) || (partition.elr.is_empty() && last_leader == Some(broker))
+}
+
+/// Whether this replica had all acknowledged records, and has had no unclean shutdown since.
+fn is_clean(partition: &Partition, broker: BrokerId) -> bool {
+    (partition.isr.contains(&broker) && !partition.recovering) || partition.elr.contains(&broker)
+}
+
+fn is_marked(partition: &Partition, broker: BrokerId) -> bool {
+    partition.directory(broker) == Some(directory::REPLACED)
 }
 
 /// Without ELR the last leader stays in the ISR.

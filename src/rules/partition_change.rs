@@ -117,12 +117,12 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// Notes that this replica has lost its directory, so that it is not in sync and not eligible. If the partition has no
-    /// leader, the replica is marked.
+    /// Marks this replica, whose directory has changed. It stays eligible as in Kafka, because its log may have been moved.
     pub(crate) fn replace_directory(&mut self, broker: BrokerId) {
         self.leave_isr(broker);
-        self.unclean_shutdown = Some(broker);
-        if self.partition.leader.is_none_or(|leader| leader == broker) {
+        if self.partition.leader.is_none_or(|it| it == broker)
+            || self.partition.elr.contains(&broker)
+        {
             self.directory = Some((broker, directory::REPLACED));
         }
     }
@@ -159,9 +159,10 @@ impl<'a> PartitionChange<'a> {
             let leader = choose_leader(&target, election_result.leader);
             election_result = ElectionResult { leader, is_unclean: leader.is_some() };
         }
+        let is_eligible = election_result.leader.is_some_and(|leader| elr.contains(&leader));
         if election_result.leader != current_partition.leader {
             let isr_of_one = election_result.leader.as_slice();
-            if contains_all(&elr, isr_of_one) && election_result.leader.is_some() {
+            if is_eligible {
                 elr = list_difference(&elr, isr_of_one);
                 self.isr = Cow::Owned(isr_of_one.to_vec());
             }
@@ -181,10 +182,10 @@ impl<'a> PartitionChange<'a> {
         {
             record.leader = raw_leader_id(current_partition.leader);
         }
-        let is_unclean = record.isr.is_some();
-        if is_unclean || !ctx.elr {
+        if (record.isr.is_some() && !is_eligible) || !ctx.elr {
             elr.clear();
         }
+        self.write_assignment(&mut record, election_result.leader.is_some(), &elr, ctx);
         if elr != current_partition.elr {
             record.eligible_leader_replicas = Some(elr);
         }
@@ -202,7 +203,6 @@ impl<'a> PartitionChange<'a> {
         if ctx.elr {
             self.update_last_known_elr(&mut record);
         }
-        self.write_assignment(&mut record, election_result.leader.is_some(), ctx);
         if self.recovering != current_partition.recovering {
             record.leader_recovery_state = i8::from(self.recovering);
         }
@@ -249,12 +249,25 @@ impl<'a> PartitionChange<'a> {
         self.partition.replicas.contains(&replica) && self.replicas.contains(&replica)
     }
 
+    /// Whether the directory of this replica has changed, and it has not caught up with a leader since.
+    fn is_marked(&self, replica: BrokerId) -> bool {
+        self.partition.directory(replica) == Some(directory::REPLACED)
+            && !(self.partition.leader.is_some() && self.isr.contains(&replica))
+    }
+
+    /// The last leader. It is unknown when another marked replica leaves the ELR, because Kafka may have elected that one.
+    fn last_known_elr(&self) -> &[BrokerId] {
+        let Partition { elr, last_known_elr, .. } = self.partition;
+        let leaving = self.unclean_shutdown.filter(|id| elr.contains(id) && self.is_marked(*id));
+        if leaving.is_some_and(|id| !last_known_elr.contains(&id)) { &[] } else { last_known_elr }
+    }
+
     /// Whether Kafka's result may be a leader that lacks records, or none although a comparison could give one.
     fn needs_comparison(&self, result: &ElectionResult) -> bool {
         let is_offline = self.partition.leader.is_none();
         match result.leader {
             Some(_) if result.is_unclean => true,
-            Some(leader) if self.partition.directory(leader) == Some(directory::REPLACED) => true,
+            Some(leader) if self.is_marked(leader) => true,
             Some(_) => is_offline && self.recovering && !self.isr.is_empty(),
             None => is_offline,
         }
@@ -268,6 +281,7 @@ impl<'a> PartitionChange<'a> {
             directories: self.replicas.iter().map(|id| self.replica_directory(*id, ctx)).collect(),
             isr: isr.to_vec(),
             elr: if ctx.elr { elr.to_vec() } else { Vec::new() },
+            last_known_elr: self.last_known_elr().to_vec(),
             leader: None,
             recovering: self.recovering,
             ..self.partition.clone()
@@ -304,7 +318,7 @@ impl<'a> PartitionChange<'a> {
             return clean_result(leader);
         }
         let candidates = self.replicas.iter().filter(|replica| in_sync(replica));
-        if let Some(leader) = candidates.min_by_key(|replica| rank(**replica)) {
+        if let Some(leader) = candidates.min_by_key(|id| (self.is_marked(**id), rank(**id))) {
             return clean_result(*leader);
         }
         // No remaining replica certainly has all records. The last leader has the most, so it can lead again
@@ -312,7 +326,7 @@ impl<'a> PartitionChange<'a> {
         if ctx.elr
             && self.isr.is_empty()
             && elr.is_empty()
-            && let [last_leader] = self.partition.last_known_elr[..]
+            && let [last_leader] = *self.last_known_elr()
             && self.is_replica_kept(last_leader)
             && (ctx.acceptable)(last_leader)
         {
@@ -336,6 +350,7 @@ impl<'a> PartitionChange<'a> {
             let leader = current_partition.leader.filter(|leader| self.is_replica_kept(*leader));
             record.last_known_elr = leader.map(|leader| vec![leader]);
         } else if record.leader >= 0 && !last_known_elr.is_empty()
+            || last_known_elr != self.last_known_elr()
             || last_known_elr.iter().any(|leader| !self.is_replica_kept(*leader))
         {
             record.last_known_elr = Some(Vec::new());
@@ -346,15 +361,18 @@ impl<'a> PartitionChange<'a> {
         &self,
         record: &mut PartitionChangeRecord,
         has_leader: bool,
+        elr: &[BrokerId],
         ctx: &ElectionContext<'_>,
     ) {
         let current_partition = self.partition;
-        // The mark ends when the replica can copy from a leader. A broker with several directories then reports the right
-        // one again, because it sees that the assignment has changed.
+        // The mark ends when the replica can copy from a leader, and is not in the ELR. A broker with several directories
+        // then reports the right one again, because it sees that the assignment has changed.
         let has_mark_to_clear =
             has_leader && current_partition.directories.contains(&directory::REPLACED);
         let target_directory = |replica: &BrokerId| match self.replica_directory(*replica, ctx) {
-            directory::REPLACED if has_leader => (ctx.default_directory)(*replica),
+            directory::REPLACED if has_leader && !elr.contains(replica) => {
+                (ctx.default_directory)(*replica)
+            }
             directory => directory,
         };
         let replicas_change = *self.replicas != *current_partition.replicas;

@@ -97,6 +97,8 @@ struct BrokerAnswers {
 pub(crate) struct StoredAnswer {
     leader_epoch: Epoch,
     pub(crate) log: Option<ReplicaLog>,
+    /// The last answer of an earlier process.
+    earlier_log: Option<ReplicaLog>,
     /// Why the last query has failed, and since when queries have failed.
     pub(crate) failure: Option<(QueryFailure, Ticks)>,
     pub(crate) first_result_at: Ticks,
@@ -112,10 +114,10 @@ impl ReplicaLogs {
                 continue;
             }
             let (key, leader_epoch) = ((view.topic_id(), view.index()), view.leader_epoch());
-            let (replicas, find) = (view.replicas(), |id| self.find(image, id, key, leader_epoch));
-            let logs: Vec<_> = replicas.iter().filter_map(|id| find(*id)?.log.as_ref()).collect();
+            let last_log = |id: &BrokerId| self.last_log(*id, key, leader_epoch);
+            let logs: Vec<_> = view.replicas().iter().filter_map(last_log).collect();
             for id in running_replicas(view) {
-                let answer = find(id);
+                let answer = self.find(image, id, key, leader_epoch);
                 let log = answer.and_then(|it| it.log.as_ref());
                 let compared_epoch =
                     log.and_then(|log| logs.iter().find_map(|it| log.epoch_to_query(it)));
@@ -145,7 +147,6 @@ impl ReplicaLogs {
             let result = match answer {
                 LogAnswer::End(ReplicaLogEnd { epoch, offset }) => Ok(ReplicaLog {
                     start_offset: if epoch.is_some() { 0 } else { offset },
-                    has_epoch_at_start: false,
                     end_offset: offset,
                     last_epoch: epoch,
                     earlier_epochs: query
@@ -153,6 +154,7 @@ impl ReplicaLogs {
                         .map(|it| (it, Default::default()))
                         .into_iter()
                         .collect(),
+                    ..ReplicaLog::default()
                 }),
                 LogAnswer::NotReady(reason) | LogAnswer::Failed(reason) => {
                     Err(QueryFailure::failed(reason))
@@ -176,10 +178,15 @@ impl ReplicaLogs {
         let Some(broker_epoch) = image.broker(broker).map(|broker| broker.epoch) else {
             return false;
         };
-        let earlier = self.brokers.remove(&broker).filter(|old| old.broker_epoch == broker_epoch);
+        let earlier = self.brokers.remove(&broker);
+        let has_restarted = earlier.as_ref().is_some_and(|old| old.broker_epoch != broker_epoch);
         let mut partitions =
             earlier.map(|old| Arc::unwrap_or_clone(old).partitions).unwrap_or_default();
         partitions.retain(|(topic_id, index), stored| {
+            if has_restarted {
+                stored.earlier_log = stored.log.take().or_else(|| stored.earlier_log.take());
+                stored.failure = None;
+            }
             let partition = image.partition(*topic_id, *index);
             partition.is_some_and(|view| view.leader_epoch() == stored.leader_epoch)
         });
@@ -188,6 +195,7 @@ impl ReplicaLogs {
             let stored = partitions.entry((query.topic_id, query.index)).or_insert(StoredAnswer {
                 leader_epoch: query.leader_epoch,
                 log: None,
+                earlier_log: None,
                 failure: None,
                 first_result_at: now,
             });
@@ -212,6 +220,17 @@ impl ReplicaLogs {
     /// Why this broker could not be queried for some partition at its last result.
     pub(crate) fn unavailability(&self, broker: BrokerId) -> Option<&str> {
         self.brokers.get(&broker)?.unavailability.as_deref()
+    }
+
+    /// The last log that any process of this broker has reported for a partition in this leader epoch.
+    pub(crate) fn last_log(
+        &self,
+        broker: BrokerId,
+        key: PartitionKey,
+        epoch: Epoch,
+    ) -> Option<&ReplicaLog> {
+        let stored = self.brokers.get(&broker)?.partitions.get(&key)?;
+        stored.log.as_ref().or(stored.earlier_log.as_ref()).filter(|_| stored.leader_epoch == epoch)
     }
 
     /// What the registered process of this broker has answered for a partition in this leader epoch.

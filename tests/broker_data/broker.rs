@@ -12,6 +12,7 @@ use yakt::image::Image;
 
 use super::cluster::{CLUSTER_ID, Cluster, HEARTBEAT_INTERVAL_MS};
 use super::disk::Disk;
+use super::file_changes::FileChange;
 use super::partition_log::PartitionLog;
 use super::replication::{Leadership, PartitionKey};
 use super::requests;
@@ -20,6 +21,8 @@ use super::requests;
 const RETRY_MS: i64 = 400;
 /// The time between a controlled shutdown and the next start.
 const RESTART_MS: i64 = 1_000;
+/// The time between two starts in a crash loop.
+pub(super) const CRASH_LOOP_MS: i64 = 5_000;
 
 pub(super) struct Broker {
     pub(super) id: BrokerId,
@@ -61,6 +64,10 @@ pub(super) struct Broker {
     pub(super) last_heartbeat_ms: i64,
     /// Whether it began a controlled shutdown since it last started.
     pub(super) is_stopping: bool,
+    /// What an operator does to its files before its next start, and until when.
+    pub(super) file_change: Option<(FileChange, i64)>,
+    /// Until then each of its processes fails after its registration.
+    pub(super) crashes_until_ms: i64,
 }
 
 pub(super) struct Process {
@@ -102,6 +109,8 @@ impl Broker {
             failed_at_ms: None,
             last_heartbeat_ms: 0,
             is_stopping: false,
+            file_change: None,
+            crashes_until_ms: 0,
         }
     }
 
@@ -150,6 +159,9 @@ impl Broker {
 
     fn start(&mut self, now_ms: i64) {
         self.disk.repair(now_ms);
+        if let Some((change, _)) = self.file_change.take() {
+            change.apply(&mut self.disk);
+        }
         self.start_count += 1;
         self.is_stopping = false;
         let incarnation = Uuid::from_u64_pair(self.id.0 as u64 + 1, u64::from(self.start_count));
@@ -173,7 +185,7 @@ impl Cluster {
         broker.leaderships.clear();
         broker.disk.logs.values_mut().for_each(PartitionLog::reload);
         broker.paused_until_ms = 0;
-        broker.next_request_ms = start_ms;
+        broker.next_request_ms = broker.file_change.map_or(start_ms, |it| it.1.max(start_ms));
         broker.failed_at_ms.get_or_insert(self.now_ms);
     }
 
@@ -206,6 +218,9 @@ impl Cluster {
         }
         let epoch = broker.process.as_ref().and_then(|process| process.epoch);
         if let Some(epoch) = epoch.or_else(|| self.register_broker(index)) {
+            if self.brokers[index].crashes_until_ms > self.now_ms {
+                return self.kill_broker(index, self.now_ms + CRASH_LOOP_MS);
+            }
             self.send_heartbeat(index, epoch);
         }
     }
@@ -250,7 +265,7 @@ impl Cluster {
             if known_directories.contains(&log.directory)
                 && assigned_directory.is_some_and(|it| known_directories.contains(&it))
             {
-                log.is_replacement = false;
+                (log.is_replacement, log.is_moved) = (false, false);
             }
         }
     }

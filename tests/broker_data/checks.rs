@@ -184,6 +184,9 @@ impl Cluster {
 
     /// Checks a record that was just applied.
     pub(super) fn check_record(&mut self, record: &Record, image_before: &Image) {
+        if matches!(record, Record::RegisterBroker(_) | Record::UnregisterBroker(_)) {
+            self.oracle.follow_registration();
+        }
         let (topic_id, index) = match record {
             Record::Partition(partition) => (partition.topic_id, partition.partition_id),
             Record::PartitionChange(change) => (change.topic_id, change.partition_id),
@@ -194,9 +197,14 @@ impl Cluster {
         if let Some(old_partition) = image_before.partition(topic_id, index) {
             self.follow_partition_change(image_before, old_partition, partition);
             // If no replica is complete, the comparison with Kafka judges the choice by the logs.
-            let is_leaving = |id: &BrokerId| self.oracle.broker_leaving_elr == Some(*id);
-            let has_complete_replica = !old_partition.elr().iter().all(is_leaving)
-                || (old_partition.isr_count() > 0 && !old_partition.recovering() && self.can_query);
+            let is_in_doubt = |id: &BrokerId| {
+                self.oracle.broker_leaving_elr == Some(*id)
+                    || self.has_new_directory(*id, (topic_id, index))
+            };
+            let has_complete_replica = !old_partition.elr().iter().all(is_in_doubt)
+                || (!old_partition.isr().iter().all(is_in_doubt)
+                    && !old_partition.recovering()
+                    && self.can_query);
             let allows_unclean = TopicSpec::of(partition).is_unclean
                 || self.requested_elections.active_request().is_some();
             if (old_partition.leader().is_some() || has_complete_replica) && !allows_unclean {

@@ -55,6 +55,10 @@ impl Clients {
         self.acknowledged_in(record).is_some() && !self.histories[record.id].is_deleted
     }
 
+    pub(super) fn is_deleted(&self, record: &LogRecord) -> bool {
+        self.histories[record.id].is_deleted
+    }
+
     pub(super) fn is_purged(&self, record: &LogRecord) -> bool {
         self.histories[record.id].is_purged
     }
@@ -141,8 +145,9 @@ impl Cluster {
         for log in broker.disk.online_logs_mut() {
             let is_expired =
                 |it: &LogRecord| self.clients.histories[it.id].produced_at_ms <= expired_until_ms;
-            log.delete_segments(log.records.partition_point(is_expired));
-            self.clients.note_deleted(&log.records[..log.start_offset]);
+            let expired_count = log.records.partition_point(is_expired);
+            log.delete_segments(expired_count);
+            self.clients.note_deleted(&log.records[..log.start_offset.min(expired_count)]);
         }
     }
 }

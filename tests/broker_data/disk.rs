@@ -91,6 +91,25 @@ impl Disk {
         (0..self.directories.len()).for_each(|index| self.replace_directory(index));
     }
 
+    /// Takes the last directory out of `log.dirs`. If it is the only one, a new one gets its file of the clean shutdown.
+    pub(super) fn retire_last_directory(&mut self, moves_replicas: bool) {
+        let old_id = self.directories.pop().expect("a broker has a directory").id;
+        if self.directories.is_empty() {
+            self.directories = vec![self.new_directory()];
+        }
+        for log in self.logs.values_mut().filter(|it| it.directory == old_id && moves_replicas) {
+            (log.directory, log.is_moved) = (self.directories[0].id, true);
+        }
+        self.lose_logs_in(old_id);
+    }
+
+    /// The next process creates the logs again, each in its assigned directory.
+    pub(super) fn delete_logs(&mut self) {
+        for log in self.logs.values_mut() {
+            *log = PartitionLog::new(log.directory, log.has_new_directory());
+        }
+    }
+
     /// Each log loses this share of its unflushed records, unless the broker has shut down cleanly.
     pub(super) fn lose_unflushed_data(&mut self, percent: usize, now_ms: i64) {
         if self.clean_shutdown_epoch.is_none() {
@@ -133,10 +152,14 @@ impl Disk {
     fn replace_directory(&mut self, index: usize) {
         let old_id = self.directories[index].id;
         self.directories[index] = self.new_directory();
+        self.lose_logs_in(old_id);
+        self.clean_shutdown_epoch = None;
+    }
+
+    fn lose_logs_in(&mut self, old_id: Uuid) {
         self.lost_logs
             .extend(self.logs.iter().filter(|(_, it)| it.directory == old_id).map(|(key, _)| *key));
         self.logs.retain(|_, log| log.directory != old_id);
-        self.clean_shutdown_epoch = None;
     }
 
     fn new_directory(&mut self) -> Directory {

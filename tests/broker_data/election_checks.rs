@@ -10,7 +10,7 @@ use super::checks::{Invariant, partition_name};
 use super::cluster::{Cluster, SESSION_TIMEOUT_MS};
 use super::kafka_election::{KafkaRule, is_acceptable, kafka_choice};
 use super::oracle::{KafkaLeader, Outage};
-use super::partition_log::{PartitionLog, common_prefix_length};
+use super::partition_log::{LogRecord, PartitionLog, common_prefix_length};
 use super::replication::{PartitionKey, partition_key};
 use super::requested_elections::ElectionRequest;
 use super::topics::TopicSpec;
@@ -82,6 +82,12 @@ impl Cluster {
             .filter(|it| is_acceptable(image, partition, it.choice.broker))
             .or_else(|| current_choice.map(|choice| KafkaLeader::new(choice, self.now_ms)));
         let choice = kafka_leader.map(|it| it.choice);
+        // A request that waits for answers is decided again, with the replicas that run by then.
+        let current_choice = if request.is_some() && !TopicSpec::of(elected).is_unclean {
+            current_choice
+        } else {
+            choice
+        };
         let is_named = request == Some(ElectionRequest::NamedBroker);
         let is_unclean = is_named || choice.is_some_and(|it| it.rule == KafkaRule::Unclean);
         self.checks.note_election(elected, is_unclean);
@@ -91,14 +97,26 @@ impl Cluster {
                 && partition.elr.contains(&leader)
                 && Demotions::of(image).is_demoted(it.broker)
         });
-        if is_named || is_demotion || !self.is_registered_process_alive(leader) {
+        let key = partition_key(elected);
+        let is_clean = partition.elr.contains(&leader)
+            || partition.isr.contains(&leader) && !partition.recovering;
+        let is_complete = is_clean && !self.has_new_directory(leader, key);
+        let replaces_new_directory =
+            is_complete && choice.is_some_and(|it| self.has_new_directory(it.broker, key));
+        if is_named
+            || is_demotion
+            || replaces_new_directory
+            || !self.is_registered_process_alive(leader)
+        {
             return;
         }
         let election = Election { image, partition, outage, leader, kafka_leader, allows_unclean };
         self.count_election(&election);
         let mut findings = Vec::new();
-        // While YAKt waits, a broker can return that Kafka would now prefer. A tie goes to that one.
-        if let Some(choice) = current_choice.filter(|it| it.broker != leader)
+        // While YAKt waits, a broker can return that Kafka would now prefer. A tie goes to either.
+        if !is_complete
+            && choice.is_some_and(|it| it.broker != leader)
+            && let Some(choice) = current_choice.filter(|it| it.broker != leader)
             && self.is_tie(&election, choice.broker)
         {
             findings.push((
@@ -109,9 +127,11 @@ impl Cluster {
         match choice {
             Some(choice) if choice.broker == leader => {}
             // Kafka's rule now gives another replica, because the last leader has returned during the comparison.
-            Some(choice) if current_choice.is_some_and(|it| it.broker != choice.broker) => {
+            Some(choice)
+                if is_complete || current_choice.is_some_and(|it| it.broker != choice.broker) =>
+            {
                 findings.extend(self.find_lost_record(&election, choice.broker));
-                let other = current_choice.filter(|it| it.broker != leader);
+                let other = current_choice.filter(|it| it.broker != leader && !is_complete);
                 findings.extend(other.and_then(|it| self.compare_logs(&election, it.broker)));
             }
             Some(choice) => findings.extend(self.compare_logs(&election, choice.broker)),
@@ -123,7 +143,17 @@ impl Cluster {
                 }
             }
         }
-        findings.extend(self.find_erased_copy(&election));
+        if let Some(id) = outage.moved_leader.filter(|_| request.is_none() && !is_complete)
+            && outage.reported_logs[id.0 as usize].is_none()
+        {
+            findings.extend(self.find_lost_record(&election, id));
+        }
+        // The first election of a process has decided which copies are erased, even if it has not served since.
+        if image.broker(leader).is_some_and(|it| it.epoch != outage.last_leader_epoch) {
+            findings.extend(
+                self.find_erased_copy(&election, current_choice.map_or(leader, |it| it.broker)),
+            );
+        }
         for (invariant, finding) in findings {
             let text = self.describe_election(&election, elected, &finding);
             self.checks.violations.push((invariant, text));
@@ -153,8 +183,7 @@ impl Cluster {
         choice: BrokerId,
     ) -> Option<(Invariant, String)> {
         let [log, kafka_log] = [election.leader, choice].map(|id| self.log_of(id, election.key()));
-        let missing = kafka_log.records_missing_in(&log);
-        let lost: Vec<_> = missing.filter(|record| self.clients.must_keep(record)).collect();
+        let lost = self.lost_records(election, choice);
         if let Some(record) = lost.last() {
             let acknowledged_in = self.clients.acknowledged_in(record);
             let is_automatic = election.kafka_leader.is_some_and(|it| it.is_last_leader());
@@ -192,9 +221,33 @@ impl Cluster {
                 || log.first_offset_with_epoch().is_none_or(|first| *offset < first)
                 || self.clients.is_purged(&log.records[*offset])
         };
-        let returned_count = (log.start_offset..deleted_end).filter(is_returning).count();
+        let returned_count = (log.start_offset..deleted_end)
+            .filter(|it| self.clients.is_deleted(&log.records[*it]))
+            .filter(is_returning)
+            .count();
         let text = format!("it has {returned_count} records that broker {} has deleted", choice.0);
         (returned_count > 0).then_some((Invariant::DeletedRecordsStayDeleted, text))
+    }
+
+    /// The acknowledged records of Kafka's choice that the new leader lacks. Those that were deleted by hand from the start of its
+    /// log do not count if that choice has failed again, or is a last leader that may have lost power.
+    fn lost_records(&self, election: &Election<'_>, choice: BrokerId) -> Vec<LogRecord> {
+        let Election { image, partition, outage, .. } = *election;
+        let [mut log, kafka_log] =
+            [election.leader, choice].map(|id| self.log_of(id, election.key()));
+        let is_last_leader = partition.isr == [choice] || partition.last_known_elr == [choice];
+        if !is_acceptable(image, partition, choice)
+            || is_last_leader
+                && !partition.elr.contains(&choice)
+                && !self.has_seen_host(outage, choice)
+        {
+            log.start_offset = 0;
+        }
+        kafka_log
+            .records_missing_in(&log)
+            .filter(|it| self.clients.must_keep(it))
+            .copied()
+            .collect()
     }
 
     /// A record of an earlier choice that the new leader lacks, and that no unclean election has dropped before.
@@ -203,28 +256,31 @@ impl Cluster {
         election: &Election<'_>,
         choice: BrokerId,
     ) -> Option<(Invariant, String)> {
-        let [log, kafka_log] = [election.leader, choice].map(|id| self.log_of(id, election.key()));
-        let is_lost = kafka_log.records_missing_in(&log).any(|record| {
-            self.clients.must_keep(record)
-                && self.checks.is_still_acknowledged(election.key(), record)
-        });
+        let is_lost = (self.lost_records(election, choice).iter())
+            .any(|record| self.checks.is_still_acknowledged(election.key(), record));
         let text =
             format!("it lacks acknowledged records of broker {}, an earlier choice", choice.0);
         is_lost.then_some((Invariant::KeepsKafkasRecords, text))
     }
 
     /// Whether the new leader has no record and no offset that Kafka's choice lacks. A choice that has failed unnoticed does not
-    /// count, nor does one without any offset beside a replica that has not answered: the controller cannot see that tie.
+    /// count, nor does one whose directory has.
     fn is_tie(&self, election: &Election<'_>, choice: BrokerId) -> bool {
         let [log, kafka_log] = [election.leader, choice].map(|id| self.log_of(id, election.key()));
-        let is_blind = kafka_log.end_offset() == 0 && !self.has_answered(election, election.leader);
-        kafka_log.continues(&log) && self.is_registered_process_alive(choice) && !is_blind
+        let is_online = self.brokers[choice.0 as usize].disk.online_log(election.key()).is_some();
+        kafka_log.continues(&log) && self.is_registered_process_alive(choice) && is_online
     }
 
     /// A replica that YAKt had to consider, and that has acknowledged records which the new leader lacks.
-    fn find_erased_copy(&self, election: &Election<'_>) -> Option<(Invariant, String)> {
+    fn find_erased_copy(
+        &self,
+        election: &Election<'_>,
+        choice: BrokerId,
+    ) -> Option<(Invariant, String)> {
         let key = election.key();
-        let log = self.log_of(election.leader, key);
+        // `lost_records` judges the records before the start of the log.
+        let mut log = self.log_of(election.leader, key);
+        log.start_offset = 0;
         // Retention continues after an answer, so a proof can use only the log of that time.
         let reported_log = |id: BrokerId| match &election.outage.reported_logs[id.0 as usize] {
             Some((epoch, log))
@@ -234,8 +290,6 @@ impl Cluster {
             }
             _ => self.log_of(id, key),
         };
-        let choice = kafka_choice(election.image, election.partition, election.allows_unclean)
-            .map_or(election.leader, |it| it.broker);
         let [reported_leader_log, kafka_log] = [election.leader, choice].map(reported_log);
         let is_erased = |id: &&BrokerId| {
             let copy = self.log_of(**id, key);
@@ -247,7 +301,15 @@ impl Cluster {
             let (copy, log) = (reported_log(**id), &reported_leader_log);
             let is_newer = copy.records.last().map(|it| it.epoch)
                 > log.latest_epoch().max(log.records.last().map(|it| it.epoch));
+            // A later start is certain to be accepted only if both brokers have lost power at once.
+            let is_power_loss = election.kafka_leader.is_some_and(|it| it.is_last_leader())
+                && election.outage.out_of_sync_ms[id.0 as usize] == Some(0)
+                && !self.has_new_directory(choice, key)
+                && !self.has_seen_host(election.outage, choice);
             let is_provable = self.answers_queries(election.partition, choice)
+                && (copy.start_offset == kafka_log.start_offset
+                    || kafka_log.is_empty()
+                    || is_power_loss)
                 && can_be_proved_better(&copy, &kafka_log)
                 && (can_be_proved_better(&copy, log)
                     || is_newer && copy.start_offset >= log.start_offset);

@@ -1,7 +1,8 @@
 //! Random schedules that leave partitions without a complete replica, and the tests that run them.
 //!
 //! Each schedule draws its own weights for the kinds of faults, so that some have many faults of few kinds. Half of
-//! them begin with a fault that makes a replica fall behind, and the failure of a leader often hits its successor too.
+//! them begin with a fault that makes a replica fall behind, and the failure of a leader often hits its successor too. In
+//! the schedules with odd numbers, brokers also have crash loops, and operators change their files.
 
 use std::collections::BTreeSet;
 
@@ -9,6 +10,7 @@ use yakt::time_and_random::RandomSource;
 
 use super::cluster::{Cluster, Defect, Variant};
 use super::election_checks::{ElectionCounts, LossPattern};
+use super::file_changes::FileChange;
 use super::schedule::{FOR_EVER_MS, Fault, FaultEvent, Schedule, Target};
 use super::topics::ELECTION_TOPICS;
 use super::{env_number, round_range};
@@ -55,7 +57,33 @@ const KINDS: [(&[Fault], usize); 12] = [
     (&[Fault::Unregistration], 1),
 ];
 
+/// These take the place of other faults.
+const FILE_FAULTS: [Fault; 8] = [
+    Fault::StopAnd(FileChange::MoveReplicas),
+    Fault::StopAnd(FileChange::MoveReplicas),
+    Fault::CrashAnd(FileChange::MoveReplicas),
+    Fault::StopAnd(FileChange::RemoveDirectory),
+    Fault::CrashAnd(FileChange::TrimLogs),
+    Fault::CrashAnd(FileChange::DeleteFolders),
+    Fault::HostReplaced,
+    Fault::CrashLoop,
+];
+
 impl Schedule {
+    /// Replaces about half of the faults, with two kinds.
+    fn change_files(&mut self) {
+        let random = RandomSource::seeded(!self.seed);
+        let faults = [(); 2].map(|()| pick(&random, &FILE_FAULTS));
+        for event in &mut self.events {
+            let is_kept = event.duration_ms == FOR_EVER_MS || FIRST_FAULTS.contains(&event.fault);
+            if !is_kept && random.below(2) == 0 {
+                event.fault = pick(&random, &faults);
+            }
+        }
+        self.directory_count = self.directory_count.max(1 + random.below(2));
+        self.can_query = random.below(3) != 0;
+    }
+
     /// The random schedule with this number.
     fn for_elections(number: u64) -> Self {
         let random = RandomSource::seeded(number);
@@ -129,7 +157,10 @@ fn random_elections_are_never_worse_than_kafkas() {
     let numbers = only_number.map_or(all_numbers, |number| number..number + 1);
     let (mut counts, mut failures) = (ElectionCounts::default(), Vec::new());
     for number in numbers.clone() {
-        let schedule = Schedule::for_elections(number);
+        let mut schedule = Schedule::for_elections(number);
+        if number % 2 == 1 {
+            schedule.change_files();
+        }
         let cluster = Cluster::run(&schedule, Variant::Product);
         counts.add(cluster.checks.election_counts);
         if let Some(text) = cluster.failure_text(&schedule) {

@@ -2,6 +2,7 @@
 
 use yakt::ids::BrokerId;
 
+use super::broker::CRASH_LOOP_MS;
 use super::cluster::{BROKERS, Cluster};
 use super::disk::DirectoryFailure;
 use super::maintenance::MaintenanceStep;
@@ -26,6 +27,18 @@ impl Cluster {
             Fault::PowerLoss | Fault::HostReplaced | Fault::Unregistration => {
                 self.brokers[broker].silent_until_ms = until_ms;
                 self.kill_broker(broker, until_ms);
+            }
+            Fault::StopAnd(change) => {
+                self.brokers[broker].file_change = Some((change, until_ms));
+                self.brokers[broker].begin_shutdown(self.now_ms);
+            }
+            Fault::CrashAnd(change) => {
+                self.brokers[broker].file_change = Some((change, until_ms));
+                self.kill_broker(broker, until_ms);
+            }
+            Fault::CrashLoop => {
+                self.brokers[broker].crashes_until_ms = until_ms;
+                self.kill_broker(broker, self.now_ms + CRASH_LOOP_MS);
             }
             Fault::NetworkLoss => self.brokers[broker].silent_until_ms = until_ms,
             Fault::Pause => self.brokers[broker].paused_until_ms = until_ms,

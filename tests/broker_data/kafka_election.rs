@@ -1,8 +1,8 @@
 //! The leader that Apache Kafka's controller elects for a partition that has lost its leader
-//! (`PartitionChangeBuilder.electAnyLeader`, 4.3.1). It uses none of YAKt's rules.
+//! (`PartitionChangeBuilder.electAnyLeader`, 4.3.1). It uses none of YAKt's rules, and keeps the ELR and the last leader itself.
 
 use yakt::ids::{BrokerId, directory};
-use yakt::image::{Image, Partition};
+use yakt::image::{Image, Partition, PartitionView};
 
 /// A leader, and the rule by which Kafka elects it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,6 +18,33 @@ pub(super) enum KafkaRule {
     Elr,
     LastKnownLeader,
     Unclean,
+}
+
+/// What Kafka stores of a partition beside its leader and its ISR (`PartitionChangeBuilder.maybePopulateTargetElr`, 4.3.1).
+#[derive(Clone, Debug, Default)]
+pub(super) struct KafkaState {
+    pub(super) elr: Vec<BrokerId>,
+    pub(super) last_leader: Option<BrokerId>,
+    /// The replicas whose directories have changed since they were last in sync or followed a leader from outside the ELR.
+    pub(super) new_directories: Vec<BrokerId>,
+}
+
+impl KafkaState {
+    /// Follows the leader, the ISR and the replicas of a partition with ELR.
+    pub(super) fn follow(&mut self, old: &Partition, new: &Partition, min_isr: usize) {
+        self.elr.extend(&old.isr);
+        let is_unclean = new.leader.is_some_and(|id| !self.elr.contains(&id));
+        let is_needed = new.isr.len() < min_isr.min(old.replicas.len()) && !is_unclean;
+        self.elr.retain(|id| is_needed && new.replicas.contains(id) && !new.isr.contains(id));
+        self.last_leader = (old.leader.or(self.last_leader))
+            .filter(|id| new.leader.is_none() && new.replicas.contains(id));
+    }
+
+    /// The partition as Kafka's controller has it.
+    pub(super) fn partition(&self, view: PartitionView<'_>) -> Partition {
+        let (elr, last_known_elr) = (self.elr.clone(), Vec::from_iter(self.last_leader));
+        Partition { elr, last_known_elr, ..view.to_owned() }
+    }
 }
 
 /// `None` if the partition stays offline. If it still has a leader, that one is being removed from the ISR.

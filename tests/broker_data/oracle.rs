@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
-use yakt::ids::{BrokerEpoch, BrokerId};
+use yakt::ids::{BrokerEpoch, BrokerId, Offset, directory};
 use yakt::image::{Image, Partition, PartitionView};
 
 use super::cluster::{BROKERS, Cluster};
-use super::kafka_election::{KafkaChoice, KafkaRule, is_acceptable, kafka_choice};
+use super::kafka_election::{KafkaChoice, KafkaRule, KafkaState, is_acceptable, kafka_choice};
 use super::partition_log::PartitionLog;
 use super::replication::{PartitionKey, partition_key};
 use super::topics::TopicSpec;
@@ -15,6 +15,7 @@ use super::topics::TopicSpec;
 #[derive(Default)]
 pub(super) struct Oracle {
     pub(super) outages: BTreeMap<PartitionKey, Outage>,
+    pub(super) kafka_states: BTreeMap<PartitionKey, KafkaState>,
     /// When each replica last left the ISR, in the time during which a controller was active.
     isr_exits_ms: BTreeMap<(PartitionKey, BrokerId), i64>,
     /// The broker that the current request removes from ELRs, by an unclean registration or by unregistering it.
@@ -24,6 +25,7 @@ pub(super) struct Oracle {
 /// The time from the loss of a leader to the next election.
 pub(super) struct Outage {
     pub(super) began_at_ms: i64,
+    first_offset: Offset,
     /// The broker epoch of the last leader at that time.
     pub(super) last_leader_epoch: BrokerEpoch,
     /// For each broker, how long before that time it left the ISR. Time without a controller does not count.
@@ -33,6 +35,8 @@ pub(super) struct Outage {
     /// For each broker, its log when it last answered a query, with its broker epoch.
     pub(super) reported_logs: [Option<(BrokerEpoch, PartitionLog)>; BROKERS],
     pub(super) kafka_leader: Option<KafkaLeader>,
+    /// The first of these leaders whose directory has changed. Kafka's followers would have copied its log.
+    pub(super) moved_leader: Option<BrokerId>,
     /// When Kafka would first have elected the last leader. Its later failures do not begin the wait for a replica again.
     pub(super) first_choice_at_ms: Option<i64>,
 }
@@ -47,6 +51,13 @@ pub(super) struct KafkaLeader {
 }
 
 impl Oracle {
+    /// A registration is written or removed.
+    pub(super) fn follow_registration(&mut self) {
+        for state in self.kafka_states.values_mut() {
+            state.elr.retain(|id| Some(*id) != self.broker_leaving_elr);
+        }
+    }
+
     /// The operator has got an error, and Kafka's controller might have failed before the election too.
     pub(super) fn forget_requested_elections(&mut self) {
         for outage in self.outages.values_mut() {
@@ -69,41 +80,98 @@ impl Cluster {
                 .isr_exits_ms
                 .insert((key, *id), self.now_ms - self.time_without_controller_ms);
         }
+        let state = self.oracle.kafka_states.entry(key).or_default();
+        state.elr.retain(|id| Some(*id) != self.oracle.broker_leaving_elr);
+        let old_partition = state.partition(old_view);
+        if image_before.features().elr_enabled() {
+            state.follow(&old_partition, &new_view.to_owned(), TopicSpec::of(old_view).min_isr);
+        }
         let has_successor = new_view.leader().is_some_and(|id| old_view.is_in_sync(id))
             || self.checks.is_leader_changing_isr;
         if old_view.leader().is_some() && has_successor {
             return;
         }
-        let mut old_partition = old_view.to_owned();
         let outage = self.oracle.outages.remove(&key);
         let outage = outage.unwrap_or_else(|| self.begin_outage(image_before, &old_partition));
         if new_view.leader().is_none() {
             self.oracle.outages.insert(key, outage);
         } else {
-            old_partition.elr.retain(|id| Some(*id) != self.oracle.broker_leaving_elr);
             self.check_against_kafka(image_before, &old_partition, new_view, &outage);
         }
     }
 
     /// Notes which replica Kafka would elect now. `is_requested`: an unclean ElectLeaders has arrived.
     pub(super) fn note_kafka_choices(&mut self, is_requested: bool) {
+        self.note_new_directories();
         let (image, since_ms) = (&self.image, self.now_ms);
         self.oracle.outages.retain(|key, outage| {
             let Some(view) = image.partition(key.0, key.1) else { return false };
-            let partition = view.to_owned();
+            let state = self.oracle.kafka_states.entry(*key).or_default();
+            let partition = state.partition(view);
             let elect = |allows_unclean, is_requested| {
                 let choice = kafka_choice(image, &partition, allows_unclean)?;
                 Some(KafkaLeader { choice, since_ms, is_requested })
             };
+            // If that leader fails, the follower that has run for the longest time is the first to have joined its ISR.
+            let successor = || {
+                let running =
+                    partition.replicas.iter().filter(|id| is_acceptable(image, &partition, **id));
+                let broker = *running.min_by_key(|id| {
+                    image.broker(**id).map(|it| it.stamp.offset.max(outage.first_offset))
+                })?;
+                let choice = KafkaChoice { broker, rule: KafkaRule::Unclean };
+                TopicSpec::of(view).is_unclean.then(|| KafkaLeader::new(choice, since_ms))
+            };
             outage.kafka_leader = (outage.kafka_leader)
                 .filter(|leader| is_acceptable(image, &partition, leader.choice.broker))
+                .or_else(|| outage.kafka_leader.and_then(|_| successor()))
                 .or_else(|| elect(TopicSpec::of(view).is_unclean, false))
                 .or_else(|| elect(is_requested, true));
-            if outage.kafka_leader.is_some_and(|leader| leader.is_last_leader()) {
+            if let Some(choice) =
+                outage.kafka_leader.filter(|it| !it.is_requested).map(|it| it.choice)
+            {
+                if choice.rule == KafkaRule::Elr {
+                    state.last_leader = Some(choice.broker);
+                }
+                if state.new_directories.contains(&choice.broker) {
+                    outage.moved_leader.get_or_insert(choice.broker);
+                }
+            }
+            if outage.kafka_leader.is_some_and(|leader| leader.choice.rule != KafkaRule::Unclean) {
                 outage.first_choice_at_ms.get_or_insert(since_ms);
             }
             true
         });
+    }
+
+    fn note_new_directories(&mut self) {
+        for (key, state) in &mut self.oracle.kafka_states {
+            let is_offline = self.oracle.outages.contains_key(key);
+            let is_at_issue = |id: &BrokerId| is_offline || state.elr.contains(id);
+            state.new_directories.retain(is_at_issue);
+            for broker in &mut self.brokers {
+                let log = broker.disk.logs.get_mut(key).filter(|it| it.has_new_directory());
+                let Some(log) = log.filter(|_| !state.new_directories.contains(&broker.id)) else {
+                    continue;
+                };
+                let assigned = self
+                    .image
+                    .partition(key.0, key.1)
+                    .and_then(|it| it.to_owned().directory(broker.id));
+                if is_at_issue(&broker.id) {
+                    state.new_directories.push(broker.id);
+                } else if assigned
+                    .is_some_and(|it| [log.directory, directory::UNASSIGNED].contains(&it))
+                {
+                    (log.is_replacement, log.is_moved) = (false, false);
+                }
+            }
+        }
+    }
+
+    /// See [`KafkaState::new_directories`].
+    pub(super) fn has_new_directory(&self, id: BrokerId, key: PartitionKey) -> bool {
+        self.oracle.kafka_states.get(&key).is_some_and(|it| it.new_directories.contains(&id))
     }
 
     /// Notes that this broker has answered a query for its log.
@@ -128,11 +196,13 @@ impl Cluster {
         let last_leader = partition.leader.and_then(|id| image.broker(id));
         Outage {
             began_at_ms: self.now_ms,
+            first_offset: image.end_offset(),
             last_leader_epoch: last_leader.map_or(-1, |broker| broker.epoch),
             out_of_sync_ms: std::array::from_fn(out_of_sync_ms),
             start_offsets: std::array::from_fn(start_offset),
             reported_logs: Default::default(),
             kafka_leader: None,
+            moved_leader: None,
             first_choice_at_ms: None,
         }
     }

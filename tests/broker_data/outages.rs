@@ -23,10 +23,11 @@ pub(super) struct OfflinePartitions {
 }
 
 impl Cluster {
-    /// Checks that partitions get a leader. Where brokers cannot be queried, a lost directory needs an operator.
+    /// Checks that partitions get a leader. Where brokers cannot be queried, a changed directory needs an operator.
     pub(super) fn check_offline_partitions(&mut self) {
         let image = self.image.clone();
         let earlier_times = std::mem::take(&mut self.offline_partitions.since_ms);
+        let mut waiting_partitions = Vec::new();
         for partition in image.partitions().filter(|partition| partition.leader().is_none()) {
             let is_back = |id: &BrokerId| {
                 let broker = &self.brokers[id.0 as usize];
@@ -49,14 +50,14 @@ impl Cluster {
                 !self.brokers[id.0 as usize].disk.online_directories().contains(dir)
             });
             if !self.can_query && has_lost_directory {
-                self.log_event("an operator asks for unclean elections".to_owned());
                 self.offline_partitions.has_operator_elected = true;
-                self.request_unclean_elections();
+                waiting_partitions.push(partition);
             } else {
                 let text = format!("at {} ms {partition:?} has no leader", self.now_ms);
                 self.checks.violations.push((Invariant::PartitionsGetLeaders, text));
             }
         }
+        waiting_partitions.into_iter().for_each(|it| self.name_longest_log(it));
     }
 
     /// Whether the broker applies the metadata of the controller, and will answer a query within the limit.

@@ -23,6 +23,8 @@ pub(super) struct PartitionLog {
     pub(super) directory: Uuid,
     /// Whether it replaces a log that was lost with its directory, and has not led or fetched yet.
     pub(super) is_replacement: bool,
+    /// Whether an operator has moved it to another directory, and it has not led or fetched yet.
+    pub(super) is_moved: bool,
     /// The record of each offset.
     pub(super) records: Vec<LogRecord>,
     pub(super) start_offset: usize,
@@ -46,6 +48,10 @@ pub(super) fn common_prefix_length(first: &[LogRecord], second: &[LogRecord]) ->
 impl PartitionLog {
     pub(super) fn new(directory: Uuid, is_replacement: bool) -> Self {
         Self { directory, is_replacement, ..Self::default() }
+    }
+
+    pub(super) fn has_new_directory(&self) -> bool {
+        self.is_replacement || self.is_moved
     }
 
     pub(super) fn end_offset(&self) -> usize {
@@ -116,7 +122,7 @@ impl PartitionLog {
 
     /// One Fetch of a follower. It gets the records that the leader has appended up to `visible_until_ms`.
     pub(super) fn fetch_from(&mut self, leader: &Self, visible_until_ms: i64, now_ms: i64) {
-        self.is_replacement = false;
+        (self.is_replacement, self.is_moved) = (false, false);
         let common_length = common_prefix_length(&self.records, &leader.records);
         let has_unknown_epoch = self.latest_epoch().is_some_and(|epoch| {
             leader.end_offset_for(epoch).is_some_and(|(found, _)| found < epoch)
@@ -213,7 +219,7 @@ impl PartitionLog {
 impl fmt::Display for PartitionLog {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (start, end) = (self.start_offset, self.end_offset());
-        let remark = if self.is_replacement { ", new directory" } else { "" };
+        let remark = if self.has_new_directory() { ", new directory" } else { "" };
         write!(out, "offsets {start}..{end}, epochs and their starts {:?}{remark}", self.epochs)
     }
 }

@@ -51,7 +51,7 @@ pub(super) fn partition_key(partition: PartitionView<'_>) -> PartitionKey {
 impl Leadership {
     fn begin(partition: PartitionView<'_>, log: &mut PartitionLog, now_ms: i64) -> Self {
         log.assign_epoch(partition.leader_epoch());
-        log.is_replacement = false;
+        (log.is_replacement, log.is_moved) = (false, false);
         let follower =
             FollowerState { end_offset: None, fetched_at_ms: None, caught_up_at_ms: now_ms };
         Self {

@@ -7,6 +7,7 @@ use kafka_protocol::messages::{ElectLeadersRequest, UnregisterBrokerRequest};
 use yakt::api::erase;
 use yakt::controller::quorum_controller::RequestResult;
 use yakt::ids::BrokerId;
+use yakt::image::PartitionView;
 use yakt::rules::offline_partitions::election_plan::{ElectCursor, ElectRequest};
 
 use super::cluster::{Cluster, ROUND_MS};
@@ -121,15 +122,30 @@ impl Cluster {
                 if is_better { next } else { best }
             });
             if let Some((broker, ..)) = best {
-                let request = ElectRequest {
-                    topics: [view.topic_name().to_owned()].into(),
-                    partitions: [view.index()].into(),
-                    broker: Some(broker.0),
-                    elects: true,
-                };
-                self.decide_elections(request, true);
+                self.elect_by_name(view, broker);
             }
         }
+    }
+
+    /// An operator looks at the files of the brokers, and names the one with the longest log.
+    pub(super) fn name_longest_log(&mut self, view: PartitionView<'_>) {
+        let log = |id: &BrokerId| self.brokers[id.0 as usize].disk.logs.get(&partition_key(view));
+        let broker =
+            *view.replicas().iter().max_by_key(|id| log(id).map(|it| it.end_offset())).unwrap();
+        self.log_event(format!("an operator names broker {}", broker.0));
+        self.requested_elections.current = Some(ElectionRequest::NamedBroker);
+        self.elect_by_name(view, broker);
+        self.requested_elections.current = None;
+    }
+
+    fn elect_by_name(&mut self, view: PartitionView<'_>, broker: BrokerId) {
+        let request = ElectRequest {
+            topics: [view.topic_name().to_owned()].into(),
+            partitions: [view.index()].into(),
+            broker: Some(broker.0),
+            elects: true,
+        };
+        self.decide_elections(request, true);
     }
 
     /// Returns whether answers of brokers are pending.

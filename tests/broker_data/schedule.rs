@@ -3,6 +3,7 @@
 use yakt::time_and_random::RandomSource;
 
 use super::cluster::{BROKERS, HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS};
+use super::file_changes::FileChange;
 use super::topics::{TOPICS, TopicSpec};
 
 /// By this time the controller watches the connections of all brokers.
@@ -84,6 +85,12 @@ pub(super) enum Fault {
     QueriesHang,
     /// The host loses power, and an operator unregisters the broker.
     Unregistration,
+    /// A controlled shutdown, after which an operator changes the files.
+    StopAnd(FileChange),
+    /// The same after `kill -9`.
+    CrashAnd(FileChange),
+    /// `kill -9`, and the next processes fail before they are unfenced.
+    CrashLoop,
 }
 
 impl Fault {

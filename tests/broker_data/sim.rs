@@ -10,6 +10,7 @@
 //! | `schedule` | the faults, and sequences of them |
 //! | `election_schedules` | random schedules that leave partitions without a complete replica |
 //! | `faults` | the effect of each fault |
+//! | `file_changes` | what an operator does to the files of a stopped broker |
 //! | `topics` | the topics with which a cluster begins |
 //! | `cluster` | the controller and the time |
 //! | `broker` | a broker's host and process: registration, heartbeats, shutdown |
@@ -25,7 +26,7 @@
 //! | `replication_factor` | a higher or lower replication factor among the faults |
 //! | `checks` | the invariants, and the causes for which Kafka loses records too |
 //! | `outages` | a power loss of all nodes, and a leader once all replicas are back |
-//! | `kafka_election` | Kafka's rule for elections |
+//! | `kafka_election` | Kafka's rule for elections, and its own ELR and last leader |
 //! | `oracle` | which replica Kafka would have elected in each offline partition, and since when |
 //! | `election_checks` | YAKt's leader beside Kafka's |
 //! | `wait_checks` | how long YAKt may wait, and for which replicas it must |
@@ -39,6 +40,7 @@ mod disk;
 mod election_checks;
 mod election_schedules;
 mod faults;
+mod file_changes;
 mod kafka_election;
 mod log_queries;
 mod maintenance;

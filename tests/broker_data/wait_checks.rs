@@ -4,7 +4,7 @@
 //! |---|---|
 //! | it runs | 30 s |
 //! | it is down or starting, and was in sync in the last minute of Kafka's choice, which may have lost unflushed data | 5 minutes |
-//! | it has not answered, and Kafka's choice, which it may be itself, has lost its directory | no limit |
+//! | it has not answered, and Kafka's choice, which it may be itself, has changed its directory and has reported no record | no limit |
 
 use yakt::ids::BrokerId;
 use yakt::image::Partition;
@@ -71,11 +71,21 @@ impl Cluster {
                 || broker.inactive_at_ms.max(broker.unanswering_at_ms) > recently_ms
                 || broker.disk.online_log(key).is_none()
         };
-        let log = self.brokers[choice.0 as usize].disk.logs.get(&key);
-        if log.is_none_or(|log| log.is_replacement) && replicas.iter().any(is_silent) {
+        let may_be_new = |id: &BrokerId| {
+            let log = self.brokers[id.0 as usize].disk.logs.get(&key);
+            self.has_new_directory(*id, key)
+                && (is_silent(id) || log.is_none_or(|it| it.end_offset() == 0))
+        };
+        let is_unknown_choice = |id: &BrokerId| {
+            let is_eligible = self.oracle.kafka_states[&key].elr.contains(id);
+            (is_eligible || TopicSpec::of(view).is_unclean) && may_be_new(id) && is_silent(id)
+        };
+        if may_be_new(&choice) && replicas.iter().any(is_silent)
+            || replicas.iter().any(is_unknown_choice)
+        {
             return None;
         }
-        if leader.choice.rule == KafkaRule::Elr {
+        if leader.choice.rule == KafkaRule::Elr && !self.has_new_directory(choice, key) {
             return Some(0);
         }
         // The controller notices the failure of a leader up to a session later.
@@ -86,10 +96,12 @@ impl Cluster {
                 && outage.out_of_sync_ms[id.0 as usize].is_some_and(|ms| ms <= window_ms)
         };
         let mut sightings = self.crash_sightings(outage, choice);
-        let may_wait = leader.is_last_leader()
-            && !TopicSpec::of(view).is_unclean
-            && sightings.any(|seen_at_ms| seen_at_ms.is_none_or(|ms| ms < self.elected_at_ms))
-            && others().any(can_save_records);
+        let is_moved_elr = leader.choice.rule == KafkaRule::Elr && !TopicSpec::of(view).is_unclean;
+        let may_wait = is_moved_elr
+            || leader.is_last_leader()
+                && !TopicSpec::of(view).is_unclean
+                && sightings.any(|seen_at_ms| seen_at_ms.is_none_or(|ms| ms < self.elected_at_ms))
+                && others().any(can_save_records);
         Some(if may_wait { STOPPED_REPLICA_WAIT_MS } else { RUNNING_REPLICA_WAIT_MS })
     }
 
@@ -128,6 +140,11 @@ impl Cluster {
             && broker.answers_queries(self.now_ms)
             && broker.unanswering_at_ms < self.now_ms - QUERY_RETRY_MS_MAX
             && broker.disk.online_log((partition.topic_id, partition.index)).is_some()
+    }
+
+    /// Whether the active controller has seen the host of the last leader alive after its crash.
+    pub(super) fn has_seen_host(&self, outage: &Outage, id: BrokerId) -> bool {
+        self.crash_sightings(outage, id).next().flatten().is_some_and(|ms| ms >= self.elected_at_ms)
     }
 
     /// For each process of the last leader that has ended in this outage: when crash detection saw its host alive afterwards.

@@ -78,6 +78,15 @@ impl<'a> BrokerProblems<'a> {
             format!("{} {verb} for broker {}.", count_text(*count, "partition"), broker.0)
         }));
         sentences.extend(self.advice_for_absent(awaited_brokers.keys().copied()));
+        let changed_brokers = &self.partitions.brokers_with_new_dirs;
+        if self.has_commands && !changed_brokers.is_empty() {
+            sentences.push(format!(
+                "A log directory of {} has changed, so its replicas may be complete or empty. If the logs cannot be compared, \
+                 you must name the broker that has the records: `yakt elect --topic TOPIC --partition N --broker ID`. The \
+                 other replicas then delete what it lacks.",
+                brokers_text(changed_brokers.iter().copied())
+            ));
+        }
         if self.has_commands {
             let condition = if awaited_brokers.is_empty() {
                 "If this lasts"

@@ -8,6 +8,7 @@ use super::broker_faults::CONTACT_AGE_MS_MAX;
 use super::recent_events::{DROP_AGE_MS_MIN, RECENT_MS};
 use super::*;
 use crate::ids::ConfigResource;
+use crate::ids::directory;
 use crate::records::batch::Batch;
 use crate::records::{BrokerRegistrationChangeRecord, PartitionChangeRecord, Record};
 use crate::rules::broker_changes::change_of;
@@ -221,6 +222,20 @@ fn controlled_shutdown_between_two_images_is_no_failure() {
         watched.commit(registration, false);
     }
     assert_eq!(watched.problems(), []);
+}
+
+#[test]
+fn operator_is_asked_to_name_a_broker_only_if_kafkas_choice_has_a_new_directory() {
+    for (eligible_broker, must_name) in [(3, true), (2, false)] {
+        let mut watched = WatchedCluster::new();
+        let directories =
+            Some(vec![directory::UNASSIGNED, directory::UNASSIGNED, directory::REPLACED]);
+        let change = isr_change(0, &[], &[eligible_broker]);
+        watched.commit(PartitionChangeRecord { leader: -1, directories, ..change }, false);
+        let hint = &watched.problems()[0].hint;
+        assert_eq!(hint.contains("A log directory of broker 3 has changed"), must_name, "{hint}");
+        assert_eq!(hint.contains("--broker ID"), must_name, "{hint}");
+    }
 }
 
 #[test]

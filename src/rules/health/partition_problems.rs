@@ -9,9 +9,10 @@ use rustc_hash::FxBuildHasher;
 use crate::ids::{BrokerId, Uuid, base64, directory};
 use crate::image::{Image, PartitionView};
 use crate::rules::ReadContext;
-use crate::rules::leader_eligibility::offline_replicas_among;
+use crate::rules::configs::ConfigLayers;
+use crate::rules::leader_eligibility::{TopicElectionConfig, offline_replicas_among};
 use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
-use crate::rules::offline_partitions::awaited_brokers;
+use crate::rules::offline_partitions::{awaited_brokers, is_deferred};
 use crate::text_escaping::escape_line;
 
 use super::{HealthProblem, NAMED_MAX};
@@ -29,6 +30,8 @@ pub(crate) struct PartitionProblems {
     pub(super) offline_partitions: NamedPartitions,
     /// The number of offline partitions that wait for each broker.
     pub(super) awaited_brokers: BTreeMap<BrokerId, usize>,
+    /// The brokers that Kafka would elect for offline partitions, but whose replicas are in another directory than before.
+    pub(super) brokers_with_new_dirs: BTreeSet<BrokerId>,
     /// They have a leader, but fewer replicas in sync than `min.insync.replicas`.
     pub(super) under_min_isr: MissingReplicas,
     /// Some replicas are out of sync.
@@ -71,7 +74,7 @@ impl PartitionProblems {
         if !Self::may_exist_in_image(view.image) {
             return problems;
         }
-        let min_isrs = MinIsrLookup::of(view);
+        let (min_isrs, layers) = (MinIsrLookup::of(view), ConfigLayers::of(view));
         let active_brokers = view.image.brokers().filter(|broker| broker.is_active());
         let active_brokers: HashMap<_, _, FxBuildHasher> =
             active_brokers.map(|it| (it.id, it)).collect();
@@ -83,6 +86,16 @@ impl PartitionProblems {
                 problems.offline_partitions.add(partition);
                 for broker in awaited_brokers(view, partition) {
                     *problems.awaited_brokers.entry(broker).or_default() += 1;
+                }
+                if partition.directories().contains(&directory::REPLACED) {
+                    let config =
+                        TopicElectionConfig::from_topic(partition.topic(), view.image, &layers);
+                    let state = partition.to_owned();
+                    let brokers = state
+                        .replicas
+                        .iter()
+                        .filter(|id| is_deferred(&state, **id, config.unclean));
+                    problems.brokers_with_new_dirs.extend(brokers);
                 }
             }
             failed_brokers.clear();

@@ -1,7 +1,7 @@
 //! Collects what the image, the answers of brokers and the history show of the replicas of a partition without a leader.
 
-use super::{is_complete, last_leader};
-use crate::ids::{BrokerId, directory};
+use super::{is_clean, is_eligible, is_marked, last_leader};
+use crate::ids::{BrokerId, Offset};
 use crate::image::Partition;
 use crate::rules::DecisionContext;
 use crate::rules::leader_eligibility::{LeaderEligibility, is_online};
@@ -13,6 +13,8 @@ pub(crate) struct Candidates<'a> {
     pub(super) ctx: &'a DecisionContext<'a>,
     /// The partition as it is if the current decision elects no leader.
     pub(super) partition: &'a Partition,
+    /// `unclean.leader.election.enable`.
+    pub(super) allows_unclean: bool,
     replicas: Vec<Candidate<'a>>,
 }
 
@@ -23,16 +25,18 @@ pub(super) struct Candidate<'a> {
     pub(super) is_running: bool,
     /// Whether its broker is down or still starting, and is registered with the directory of the replica.
     pub(super) can_return: bool,
-    /// Whether it was created again in another directory since the partition lost its leader.
+    /// Whether its directory has changed, so that its log was moved or created again.
     pub(super) has_new_directory: bool,
+    /// See [`is_eligible`].
+    pub(super) is_eligible: bool,
     /// Whether it is known to have all acknowledged records.
     pub(super) is_complete: bool,
     pub(super) is_last_leader: bool,
     /// Whether its log is the beginning of the last leader's log: it was that leader, or has copied a record of its epoch.
-    follows_last_leader: bool,
+    pub(super) follows_last_leader: bool,
     /// Whether all elections since its last record were clean, so that the last leader had all its acknowledged records.
     has_only_clean_successors: bool,
-    /// Its log, if it runs and has answered. The answer of the last leader also holds while it is down.
+    /// Its log, if it runs and has answered. The last answer of a replica that Kafka may have elected also holds while it is down.
     pub(super) log: Option<&'a ReplicaLog>,
     /// Whether it runs and can be queried, and a comparison lacks one of its answers.
     pub(super) is_answer_expected: bool,
@@ -47,7 +51,9 @@ impl<'a> Candidates<'a> {
         eligibility: &LeaderEligibility<'_>,
         partition: &'a Partition,
     ) -> Self {
-        let mut candidates = Self { ctx, partition, replicas: Vec::new() };
+        let topic = ctx.image.topic(partition.topic_id);
+        let allows_unclean = topic.is_some_and(|topic| eligibility.topic(topic).unclean);
+        let mut candidates = Self { ctx, partition, allows_unclean, replicas: Vec::new() };
         // A sessionless broker has no process that could answer.
         let can_query = ctx.soft_state.replica_logs.is_some()
             && partition.replicas.len() > 1
@@ -55,25 +61,31 @@ impl<'a> Candidates<'a> {
         let is_running = |broker: BrokerId| eligibility.is_running(broker, partition);
         let last_leader =
             last_leader(partition).or_else(|| candidates.history()?.last_leader(partition));
-        let answer = |broker| {
-            let is_valid = can_query && (is_running(broker) || last_leader == Some(broker));
-            candidates.answer(broker).filter(|_| is_valid)
+        let answer = |broker| candidates.answer(broker).filter(|_| can_query);
+        let log = |broker| match is_running(broker) {
+            true => answer(broker)?.log.as_ref(),
+            false if last_leader == Some(broker) || is_marked(partition, broker) => {
+                let key = (partition.topic_id, partition.index);
+                ctx.soft_state.replica_logs.as_ref()?.last_log(broker, key, partition.leader_epoch)
+            }
+            false => None,
         };
-        let logs = || partition.replicas.iter().filter_map(|id| answer(*id)?.log.as_ref());
+        let logs = || partition.replicas.iter().filter_map(|id| log(*id));
         let candidate = |&broker: &BrokerId| {
-            let (answer, is_running) = (answer(broker), is_running(broker));
-            let log = answer.and_then(|it| it.log.as_ref());
+            let (log, is_running) = (log(broker), is_running(broker));
+            let answer = answer(broker).filter(|_| is_running);
             let is_last_leader = last_leader == Some(broker);
-            let has_new_directory = partition.directory(broker) == Some(directory::REPLACED);
+            let has_new_directory = is_marked(partition, broker);
             Candidate {
                 broker,
                 is_running,
                 can_return: ctx.image.broker(broker).is_some_and(|it| {
-                    !it.is_active()
-                        && partition.directory(broker).is_none_or(|dir| is_online(it, dir))
+                    let is_online = |dir| has_new_directory || is_online(it, dir);
+                    !it.is_active() && partition.directory(broker).is_none_or(is_online)
                 }),
                 has_new_directory,
-                is_complete: is_complete(partition, broker),
+                is_eligible: is_eligible(partition, last_leader, broker),
+                is_complete: is_clean(partition, broker) && !has_new_directory,
                 is_last_leader,
                 follows_last_leader: (is_last_leader && !has_new_directory)
                     || log.is_some_and(|it| it.last_epoch == Some(partition.leader_epoch - 1)),
@@ -108,19 +120,16 @@ impl<'a> Candidates<'a> {
         self.iter().filter(|it| condition(it)).map(|it| it.broker).collect()
     }
 
-    /// Whether the first broker has not changed since the other one was registered.
-    pub(super) fn has_started_before(&self, first: &Candidate<'_>, other: &Candidate<'_>) -> bool {
-        let [first, other] = [first, other].map(|it| self.ctx.image.broker(it.broker));
-        first.zip(other).is_some_and(|(first, other)| first.stamp.offset < other.registered_at)
-    }
-
-    pub(super) fn last_leader(&self) -> Option<&Candidate<'_>> {
-        self.iter().find(|it| it.is_last_leader)
+    /// The offset from which this broker has been active in the outage; the highest one if that is unknown, or begins now.
+    pub(super) fn runs_since(&self, candidate: &Candidate<'_>) -> Offset {
+        let broker = self.ctx.image.broker(candidate.broker).filter(|it| it.is_active());
+        let began_at = self.history().and_then(|it| it.leader_lost_at(self.partition));
+        broker.zip(began_at).map_or(Offset::MAX, |(it, began_at)| it.stamp.offset.max(began_at))
     }
 
     /// Whether crash detection saw the host of the last leader alive after its crash, so that its page cache was not lost.
     pub(super) fn has_host_survived(&self) -> bool {
-        let known = self.history().zip(self.last_leader());
+        let known = self.history().zip(self.iter().find(|it| it.is_last_leader));
         known.is_some_and(|(history, it)| history.has_host_survived(self.partition, it.broker))
     }
 
@@ -136,24 +145,28 @@ impl<'a> Candidates<'a> {
 }
 
 impl Candidate<'_> {
-    /// Whether it has never had a record in its present directory.
+    /// Whether it is down or has not answered.
+    pub(super) fn is_silent(&self) -> bool {
+        !self.is_running || self.log.is_none()
+    }
+
+    /// Whether it has reported a log that has never had a record.
     pub(super) fn is_blank(&self) -> bool {
-        self.log.map_or(self.has_new_directory, |log| log.end_offset == 0)
+        self.log.is_some_and(|log| log.end_offset == 0)
     }
 
-    /// Whether it has a new directory, and its records were not copied there.
-    pub(super) fn has_lost_directory(&self) -> bool {
-        self.has_new_directory && self.is_blank()
+    /// Whether its directory has changed, and no answer shows that its log was moved there.
+    pub(super) fn may_be_new(&self) -> bool {
+        self.has_new_directory && (self.log.is_none() || self.is_blank())
     }
 
-    /// Whether this replica has all records of Kafka's choice that may have been acknowledged, and more. Equal logs
-    /// suffice if Kafka's choice has failed again.
-    pub(super) fn is_better_than(&self, choice: &Candidate<'_>) -> bool {
-        let is_longer = self.log.zip(choice.log).is_some_and(|(log, choice_log)| {
-            log.end_offset > choice_log.end_offset
-                || (log.end_offset == choice_log.end_offset && !choice.is_running)
-        });
-        if self.contains(choice) { is_longer } else { self.supersedes(choice) }
+    /// Whether the answers prove that this replica has all acknowledged records of the other one.
+    pub(super) fn has_records_of(&self, other: &Candidate<'_>) -> bool {
+        other.log.is_some_and(|other_log| {
+            let has_start = self.log.is_some_and(|log| !log.lacks_start_of(other_log));
+            !other_log.has_records()
+                || has_start && (self.contains(other) || self.supersedes(other))
+        })
     }
 
     /// Whether both have answered, and this log contains the other one.

@@ -84,7 +84,7 @@ pub(crate) struct ElectionCandidate {
     pub(crate) broker: i32,
     /// Whether the broker is up and the log directory online.
     pub(crate) is_running: bool,
-    /// Whether the replica has lost its log directory, and was created again in another one.
+    /// Whether the replica is in another log directory than before. Its log was moved there, or created again.
     pub(crate) has_new_directory: bool,
     /// Whether it is known to have all acknowledged records.
     pub(crate) is_complete: bool,
@@ -162,7 +162,7 @@ impl ElectRequest {
                 Some(broker) if candidates.find(broker).is_some_and(|it| it.is_complete) => {
                     ElectionOutcome::Leader(broker)
                 }
-                broker => candidates.elect(broker, UncleanElection::Requested),
+                broker => candidates.elect(broker, UncleanElection::Command),
             };
             slice.is_pending |= matches!(outcome, ElectionOutcome::LimitedWait(_));
             let choice = self.choose_leader(&candidates, &outcome).and_then(|leader| {
@@ -232,8 +232,6 @@ impl ElectRequest {
         })
     }
 
-    /// A replica with a new directory makes all others delete everything, so it is elected only by name while they may
-    /// have records.
     fn choose_leader(
         &self,
         candidates: &Candidates<'_>,
@@ -243,13 +241,10 @@ impl ElectRequest {
             return candidates.find(id).map(|_| id).ok_or(Obstacle::NoReplica(id));
         }
         match *outcome {
-            ElectionOutcome::UnlimitedWait(_) => Err(Obstacle::NoneRunning),
+            _ if !candidates.iter().any(|it| it.is_running) => Err(Obstacle::NoneRunning),
+            ElectionOutcome::UnlimitedWait(_) => Err(Obstacle::ChangedDirectory),
             ElectionOutcome::LimitedWait(_) => Err(Obstacle::Pending),
-            ElectionOutcome::Leader(id) => {
-                let is_new = candidates.have_all_lost_their_directories();
-                let is_at_risk = PossibleLoss::of(candidates, id) != PossibleLoss::default();
-                if is_new && is_at_risk { Err(Obstacle::Empty(id)) } else { Ok(id) }
-            }
+            ElectionOutcome::Leader(id) => Ok(id),
         }
     }
 }
@@ -269,7 +264,7 @@ fn elect_replica(
 enum Obstacle {
     NoneRunning,
     Pending,
-    Empty(BrokerId),
+    ChangedDirectory,
     NoReplica(BrokerId),
     NotRunning(BrokerId),
 }
@@ -295,10 +290,10 @@ fn describe_election(
         Ok((leader, loss)) => loss.text(*leader),
         Err(Obstacle::NoneRunning) => "No replica is running".to_owned(),
         Err(Obstacle::Pending) => "A running replica has not reported its log yet".to_owned(),
-        Err(Obstacle::Empty(BrokerId(id))) => format!(
-            "The best running replica, on broker {id}, is empty and has a new log directory. Its election deletes the \
-             records of all others, so you must name that broker"
-        ),
+        Err(Obstacle::ChangedDirectory) => "A replica with a new log directory has its records if its files were \
+            moved there, and is empty otherwise. The others delete what the leader lacks, so find out which broker has the \
+            records. Then you must name that broker"
+            .to_owned(),
         Err(Obstacle::NoReplica(BrokerId(id))) => format!("Broker {id} has no replica"),
         Err(Obstacle::NotRunning(BrokerId(id))) => format!("The replica on broker {id} is down"),
     };

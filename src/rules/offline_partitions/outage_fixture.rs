@@ -93,6 +93,13 @@ impl Outage {
 
     /// Registers a new process of the broker, which assigns its replica to this directory and is unfenced.
     pub(super) fn start_in(&mut self, id: i32, dir: Uuid, is_clean: bool, replica: Replica) {
+        self.register(id, dir, is_clean);
+        self.assign_directory(id, dir);
+        self.unfence(id);
+        self.set_replica(id, replica);
+    }
+
+    pub(super) fn register(&mut self, id: i32, dir: Uuid, is_clean: bool) {
         let epoch = self.cluster.image.end_offset();
         let record = RegisterBrokerRecord {
             broker_id: BrokerId(id),
@@ -107,9 +114,6 @@ impl Outage {
             record,
             is_clean,
         ));
-        self.assign_directory(id, dir);
-        self.unfence(id);
-        self.set_replica(id, replica);
     }
 
     /// The broker assigns its replica to this directory, in the epoch that is registered.

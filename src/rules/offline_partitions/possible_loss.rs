@@ -23,9 +23,7 @@ impl PossibleLoss {
         };
         for other in candidates.iter().filter(|it| it.broker != leader.broker) {
             match (leader.log, other.log) {
-                (_, Some(other_log)) if !other_log.has_records() => {}
-                (Some(log), Some(other_log)) if log.contains(other_log) => {}
-                (Some(_), Some(_)) if leader.supersedes(other) => {}
+                _ if leader.has_records_of(other) => {}
                 (Some(log), Some(other_log)) => {
                     loss.records = loss.records.max(other_log.end_offset - log.end_offset);
                     loss.other_logs.push(other.broker);

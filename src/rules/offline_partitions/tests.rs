@@ -9,6 +9,8 @@ use crate::rules::configs::UNCLEAN_LEADER_ELECTION_ENABLE;
 use crate::rules::test_cluster::{broker_ids, directory_id, topic_id};
 use crate::rules::{BrokerChangePlan, LeaderSoftState};
 
+mod changed_files;
+
 const SHORT: Replica = Log(0, &[(0, 50)]);
 const FULL: Replica = Log(0, &[(0, 100)]);
 const MINUTE_MS: i64 = 60_000;
@@ -360,13 +362,14 @@ fn new_disk_waits_without_a_limit_and_is_marked_until_another_replica_leads() {
 }
 
 #[test]
-fn new_disk_that_does_not_answer_is_replaced_only_on_request() {
+fn new_disk_that_does_not_answer_is_replaced_only_by_name() {
     with_outage(|mut outage| {
         outage.start_in(3, directory_id(13), false, Refuses);
         outage.start(1, SHORT);
         outage.start(2, FULL);
         assert_eq!(outage.leader_after(60 * MINUTE_MS), None, "its records may have been copied");
-        assert_eq!(outage.elect(None, true).leader, Some(2));
+        assert_eq!(outage.elect(None, true).leader, None);
+        assert_eq!(outage.elect(Some(2), true).leader, Some(2));
     });
 }
 
@@ -430,7 +433,7 @@ fn without_queries_the_last_leader_leads_unless_its_disk_is_new() {
             assert_eq!(outage.leader(), None, "broker {id} may have records");
             outage.start_with_new_disk(id);
         }
-        assert_eq!(outage.leader(), Some(3), "all replicas are empty");
+        assert_eq!(outage.leader(), None, "any of the logs may have been moved");
     });
 }
 
@@ -455,7 +458,7 @@ fn unclean_election_replaces_the_first_replica_only_with_proof() {
         ([FULL, Log(0, &[(0, 50), (2, 60)])], 2),
         ([FULL, Empty(500)], 1),
         ([SHORT, Refuses], 1),
-        ([Empty(0), Refuses], 2),
+        ([Empty(0), Refuses], 1),
     ];
     for (replicas, leader) in cases {
         with_outage(|mut outage| {

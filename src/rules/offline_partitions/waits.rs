@@ -35,26 +35,27 @@ impl Candidates<'_> {
         let query_left = if is_automatic { ANSWER_WAIT_MS } else { SHORT_ANSWER_WAIT_MS }
             .saturating_sub(queried_ms);
         let comparison_left = match unclean {
-            UncleanElection::Requested => i64::MAX,
-            _ if choice.has_lost_directory() => i64::MAX,
+            UncleanElection::Requested | UncleanElection::Command => i64::MAX,
+            _ if choice.may_be_new() => i64::MAX,
             _ => (ANSWER_WAIT_MS - self.unchanged_ms(choice))
                 .max(SHORT_ANSWER_WAIT_MS.saturating_sub(controller_ms)),
         };
         let recovery_left = match self.ctx.settings.log_comparison_wait_ms() {
-            _ if !is_automatic || choice.has_lost_directory() || self.has_host_survived() => 0,
+            _ if !is_automatic || choice.may_be_new() => 0,
+            _ if self.has_host_survived() && !self.iter().any(|it| it.is_complete) => 0,
             Some(limit_ms) => limit_ms.saturating_sub(self.waited_ms(choice)),
             None => i64::MAX,
         };
         // Nothing can be proven without the log of Kafka's choice.
         let choice_left = match choice.log {
             None if choice.is_answer_expected => query_left.min(comparison_left),
-            None if !choice.has_new_directory => 0,
-            _ => i64::MAX,
+            None => 0,
+            Some(_) => i64::MAX,
         };
         let has_other_log = self.iter().any(|it| it.log.is_some() && it.broker != choice.broker);
         let time_left = |it: &Candidate<'_>| {
             let is_recent = it.last_sync.ms_before_outage <= self.last_minute_ms();
-            let saving_left = if is_recent && !it.has_new_directory { recovery_left } else { 0 };
+            let saving_left = if is_recent || it.is_complete { recovery_left } else { 0 };
             let time_left = match it.is_answer_expected {
                 true if it.broker != choice.broker => {
                     query_left.min(comparison_left.max(saving_left))

@@ -184,13 +184,18 @@ impl IsrHistory {
         }
     }
 
+    /// The offset of the record that took the leader away.
+    pub(crate) fn leader_lost_at(&self, partition: &Partition) -> Option<Offset> {
+        Some(self.find(partition)?.leader_loss?.stamp.offset)
+    }
+
     /// Whether the process that this broker had when the partition lost its leader was seen to end on a running host.
     pub(crate) fn has_host_survived(&self, partition: &Partition, broker: BrokerId) -> bool {
-        let Some(loss) = self.find(partition).and_then(|it| it.leader_loss) else { return false };
+        let Some(lost_at) = self.leader_lost_at(partition) else { return false };
         // The epoch of a broker is the first offset of its registration, which can itself take the leadership away.
-        let earlier = (broker, BrokerEpoch::MIN)..(broker, loss.stamp.offset);
+        let earlier = (broker, BrokerEpoch::MIN)..(broker, lost_at);
         let has_led = |process: &&(BrokerId, BrokerEpoch)| {
-            self.processes.get(process).is_none_or(|offset| *offset < loss.stamp.offset)
+            self.processes.get(process).is_none_or(|offset| *offset < lost_at)
         };
         let ended_process = self.ended_processes.range(earlier.clone()).rfind(has_led);
         let last_process = self.processes.range(earlier).map(|(process, _)| process).rfind(has_led);

@@ -67,6 +67,7 @@ impl LogSearch {
         if let Some(response) = response {
             // Retention goes on, and the end of an epoch is judged by the start of the same moment.
             self.log.start_offset = response.log_start_offset.clamp(0, self.log.end_offset);
+            self.log.high_watermark = response.high_watermark;
         }
         if self.open_epochs.is_empty() {
             // A log that begins with a later epoch responds with the requested one, and with its own start as the end.

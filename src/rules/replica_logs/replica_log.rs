@@ -17,6 +17,8 @@ pub(crate) struct ReplicaLog {
     pub(crate) has_epoch_at_start: bool,
     /// The offset after the last record.
     pub(crate) end_offset: i64,
+    /// All records before this offset are committed.
+    pub(crate) high_watermark: i64,
     /// The last leader epoch in the log. An epoch without records is forgotten at a restart, so a higher epoch does not
     /// show that a log has all acknowledged records.
     pub(crate) last_epoch: Option<Epoch>,
@@ -42,6 +44,11 @@ impl ReplicaLog {
     pub(crate) fn contains(&self, other: &Self) -> bool {
         let epoch_end = other.last_epoch.and_then(|epoch| self.end_of_epoch(epoch));
         !other.has_records() || epoch_end.is_some_and(|end| end >= other.end_offset)
+    }
+
+    /// Whether the other log has records before the start of this one.
+    pub(crate) fn lacks_start_of(&self, other: &Self) -> bool {
+        other.has_records() && other.start_offset < self.start_offset
     }
 
     /// Whether this log has a committed record of a later epoch than the other one has.

@@ -1,0 +1,182 @@
+//! Elections after an operator has moved or deleted files of a broker, and with brokers that fail again.
+
+use super::*;
+use crate::rules::configs::MIN_INSYNC_REPLICAS;
+
+/// One more record than [`FULL`], but without its first 90.
+const TRIMMED: Replica = Log(90, &[(0, 101)]);
+
+/// Runs the test with ELR, after broker 1 has stopped. It is in the ELR, and broker 2 leads.
+fn with_eligible_follower(test: impl Fn(Outage)) {
+    with_partition(&[1, 2], |mut outage| {
+        if outage.cluster.image.features().elr_enabled() {
+            let resource = ConfigResource::topic("a");
+            outage.cluster = outage.cluster.with_config(resource, MIN_INSYNC_REPLICAS, "2");
+            outage.fence(1);
+            test(outage);
+        }
+    });
+}
+
+fn start_after_move(outage: &mut Outage, id: i32, replica: Replica) {
+    outage.start_in(id, directory_id(id + 10), true, replica);
+}
+
+fn assert_needs_name(outage: &mut Outage, id: i32) {
+    assert_eq!(outage.leader_after(60 * MINUTE_MS), None);
+    assert!(outage.elect(None, true).text.contains("you must name that broker"));
+    outage.request_unclean_election();
+    assert_eq!(outage.leader(), None);
+    assert_eq!(outage.elect(Some(id), true).leader, Some(id));
+}
+
+#[test]
+fn stale_replica_does_not_replace_a_moved_one_that_does_not_answer() {
+    for (is_unclean, stale) in [(false, Refuses), (false, SHORT), (true, Refuses), (true, SHORT)] {
+        with_outage(|outage| {
+            let mut outage = if is_unclean { allow_unclean_elections(outage) } else { outage };
+            start_after_move(&mut outage, 3, Refuses);
+            outage.start(1, stale);
+            assert_eq!(outage.leader_after(MINUTE_MS), None);
+            outage.fence(3);
+            assert_eq!(outage.leader_after(MINUTE_MS), None, "a restart of the moved replica");
+            start_after_move(&mut outage, 3, Refuses);
+            assert_needs_name(&mut outage, 3);
+        });
+    }
+}
+
+#[test]
+fn last_leader_does_not_erase_a_moved_replica_of_the_elr() {
+    for flags in 0..8 {
+        let [is_moved_early, has_new_disk, crashes] = [1, 2, 4].map(|bit| flags & bit != 0);
+        with_eligible_follower(|mut outage| {
+            if is_moved_early {
+                start_after_move(&mut outage, 1, Refuses);
+                outage.fence(2);
+            } else {
+                outage.fence(2);
+                start_after_move(&mut outage, 1, Refuses);
+            }
+            if crashes {
+                outage.fence(1);
+                outage.start_in(1, directory_id(11), false, Refuses);
+            }
+            outage.start_in(2, directory_id(if has_new_disk { 12 } else { 2 }), false, Refuses);
+            assert_needs_name(&mut outage, 1);
+        });
+    }
+}
+
+#[test]
+fn moved_replica_waits_for_a_complete_one_without_a_limit_only_if_it_is_empty() {
+    for (replica, leader) in [(FULL, Some(1)), (Empty(0), None)] {
+        with_eligible_follower(|mut outage| {
+            outage.kill(2);
+            start_after_move(&mut outage, 1, replica);
+            assert_eq!(
+                (outage.leader_after(5 * MINUTE_MS - 1), outage.awaited_brokers()),
+                (None, vec![2])
+            );
+            assert_eq!(outage.leader_after(1), leader);
+            assert!(outage.view().elr().contains(&BrokerId(2)));
+        });
+    }
+}
+
+#[test]
+fn complete_replica_replaces_a_moved_one_which_is_marked_until_it_is_in_sync() {
+    with_eligible_follower(|mut outage| {
+        outage.fence(2);
+        start_after_move(&mut outage, 1, Refuses);
+        outage.start_in(2, directory_id(2), true, Refuses);
+        assert_eq!((outage.leader(), outage.view().recovering()), (Some(2), false));
+        assert_eq!(outage.view().directories()[0], directory::REPLACED);
+        set_isr(&mut outage, &[2, 1]);
+        outage.fence(2);
+        assert_eq!((outage.leader(), outage.view().recovering()), (Some(1), false));
+        assert_eq!(outage.view().directories()[0], directory_id(11));
+    });
+}
+
+#[test]
+fn log_that_begins_later_replaces_the_last_leader_only_after_a_power_loss() {
+    let committed = CommittedLog(90, &[(0, 101)]);
+    let cases = [
+        (true, 0, TRIMMED, FULL, 2),
+        (true, 0, committed, FULL, 2),
+        (true, 0, TRIMMED, Empty(0), 1),
+        (false, 0, TRIMMED, FULL, 1),
+        // The brokers have failed one after the other, so the logs must show that the last leader has lost records.
+        (false, 9_000, TRIMMED, FULL, 2),
+        (false, 9_000, committed, FULL, 1),
+        (false, 9_000, Log(90, &[(0, 100), (1, 101)]), FULL, 1),
+    ];
+    for case @ (is_crash_seen, gap_ms, other, last_leader, leader) in cases {
+        with_partition(&[1, 2], |mut outage| {
+            outage.fence(1);
+            outage.leader_after(gap_ms);
+            if is_crash_seen {
+                outage.kill_without_fence(2);
+            }
+            outage.fence(2);
+            outage.start(1, other);
+            outage.start(2, last_leader);
+            assert_eq!(outage.leader(), Some(leader), "{case:?}");
+        });
+    }
+}
+
+#[test]
+fn log_that_begins_later_replaces_no_other_choice_and_its_plan_names_the_loss() {
+    with_outage(|mut outage| {
+        outage.start(1, FULL);
+        outage.start(2, TRIMMED);
+        let plan = outage.elect(None, false);
+        assert_eq!((plan.leader, plan.offsets_lost), (Some(1), 1));
+        let text = outage.elect(Some(2), false).text;
+        assert!(text.starts_with("The log of broker 1 has other records"), "{text}");
+        start_after_move(&mut outage, 3, FULL);
+        assert_eq!(outage.leader(), Some(3));
+    });
+}
+
+#[test]
+fn oldest_records_are_kept_after_a_power_loss_if_a_replica_has_all() {
+    with_outage(|mut outage| {
+        for (id, replica) in [(1, Log(0, &[(0, 101)])), (2, TRIMMED), (3, FULL)] {
+            outage.start(id, replica);
+        }
+        assert_eq!(outage.leader(), Some(1));
+    });
+}
+
+#[test]
+fn first_of_two_moved_replicas_leads_wherever_their_logs_begin() {
+    with_eligible_follower(|mut outage| {
+        outage.fence(2);
+        start_after_move(&mut outage, 2, Log(10, &[(0, 100)]));
+        start_after_move(&mut outage, 1, FULL);
+        assert_eq!(outage.leader(), Some(2));
+    });
+}
+
+#[test]
+fn last_leader_in_a_crash_loop_is_replaced_at_the_limit() {
+    for is_unfenced in [false, true] {
+        with_outage(|mut outage| {
+            outage.start(3, FULL);
+            assert_eq!(outage.leader_after(MINUTE_MS), None);
+            outage.fence(3);
+            outage.register(3, directory_id(3), false);
+            if is_unfenced {
+                outage.start(3, Fails);
+                assert_eq!(outage.leader(), None);
+                outage.fence(3);
+            }
+            outage.start(2, Log(0, &[(0, 100), (1, 101)]));
+            assert_eq!(outage.leader_after(4 * MINUTE_MS - 1), None);
+            assert_eq!(outage.leader_after(1), Some(2));
+        });
+    }
+}
