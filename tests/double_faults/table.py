@@ -39,6 +39,8 @@ ROWS = [
     Row("purged-log", "a stale replica runs when a leader returns whose records are all deleted"),
     Row("needed-replica", "can-stop is asked about the running replica of offline partitions", yakt_only=True),
     Row("wrong-address", "from the controller, a broker's address leads to a broker of another cluster"),
+    Row("trimmed-log", "the old segments of a slightly longer log are deleted by hand; the last leader crashes"),
+    Row("moved-replica", "replicas are moved to another directory; the other broker is replaced; no queries"),
     Row(
         "replica-in-time",
         "after a power loss the last leader lacks records; a replica returns within the limit",

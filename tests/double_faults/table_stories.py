@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
+from pathlib import Path
 
 import hosts
 import partition_requests as requests
@@ -197,6 +198,52 @@ def wrong_address(replicas: Replicas) -> Results:
     yield "wrong-address", counts
 
 
+def trimmed_log(replicas: Replicas) -> Results:
+    replicas.create("trimmed", [1, 2], min_insync_replicas=2, segment_ms=1)
+    for count in (200, 10):
+        replicas.write("trimmed", count)
+    hosts.await_heartbeats([1, 2], count=2)
+    replicas.cut({2: [1]})
+    replicas.send_until_timeout("trimmed", requests.idempotent_batch(replicas.new_values(1)))
+    replicas.crash(1)
+    replicas.await_leader("trimmed", 2)
+    replicas.crash(2)
+    replicas.await_offline(["trimmed"])
+    replicas.cut({})
+    first, _second, *_ = replicas.segments(1, "trimmed")
+    for file in first.parent.glob(f"{first.stem}.*"):
+        file.unlink()
+    replicas.start(1)
+    replicas.start(2)
+    yield "trimmed-log", offline_and_lost(replicas, ["trimmed"])
+
+
+def moved_replica(replicas: Replicas) -> Results:
+    cluster, topics = replicas.cluster, {"moved": "false", "moved-unclean": "true"}
+    for topic, is_unclean in topics.items():
+        replicas.create(topic, [1, 2], min_insync_replicas=2, unclean_leader_election_enable=is_unclean)
+        replicas.write(topic, 100)
+    replicas.stop(1)
+    replicas.crash(2)
+    replicas.await_offline(topics)
+    disk = Path(cluster.disk(1))
+    old_disk = disk.rename(disk.with_name(f"{disk.name}-old"))
+    replicas.replace_disk(1, disk)
+    for path in [*old_disk.glob("moved*"), old_disk / ".kafka_cleanshutdown"]:
+        path.rename(disk / path.name)
+    replicas.start(1)
+    for topic in [] if ON_YAKT else topics:
+        elect_preferred(replicas, topic)
+    replicas.replace_disk(2, cluster.disk(2))
+    replicas.start(2)
+    if ON_YAKT and offline(replicas, list(topics), SHORT_WAIT_SECONDS)["partitions offline"][0]:
+        assert "yakt elect --topic TOPIC --partition N --broker ID" in run_yakt("status", cluster.at_controllers).stdout
+        assert yakt(replicas, "elect", "--yes") == 2, "a leader is elected without its name"
+        for topic in topics:
+            assert yakt(replicas, "elect", "--topic", topic, "--partition", "0", "--broker", "1", "--yes") == 0
+    yield "moved-replica", offline_and_lost(replicas, list(topics))
+
+
 def power_loss(replicas: Replicas) -> Results:
     """Each pair of brokers has a topic. The broker that the next controller fences last is the last leader of two of them."""
     cluster = replicas.cluster
@@ -249,16 +296,7 @@ def new_disk(row: str, replicas: Replicas, within_session: bool) -> Results:
     replicas.stop(2)
     replace_last_leader(replicas, within_session)
     if not ON_YAKT:
-        # Apache's controller elects a replica in a new directory with its next preferred election, by default after 5 minutes.
-        partition = replicas.partition(row)
-        until(
-            "broker 1 is elected",
-            lambda: (
-                requests.elect(replicas.cluster.at_controllers, partition, requests.PREFERRED)
-                in (0, requests.ELECTION_NOT_NEEDED)
-            ),
-            pause=1,
-        )
+        elect_preferred(replicas, row)
     wait_at_most(SHORT_WAIT_SECONDS + ELECTION_SECONDS, lambda: replicas.partition(row).leader != NO_LEADER)
     replicas.start(2)
     yield row, offline_and_lost(replicas, [row])
@@ -295,6 +333,16 @@ def reports_without_elr(replicas: Replicas) -> Results:
         "elections are miscounted": abs(len(topics) - int(counted)),
     }
     yield "reports-without-elr", {what: (count, len(topics)) for what, count in counts.items()}
+
+
+def elect_preferred(replicas: Replicas, topic: str) -> None:
+    """Apache's controller elects a replica in a new directory with its next preferred election, by default after 5 minutes."""
+    partition, results = replicas.partition(topic), (0, requests.ELECTION_NOT_NEEDED)
+    until(
+        "the preferred replica is elected",
+        lambda: requests.elect(replicas.cluster.at_controllers, partition, requests.PREFERRED) in results,
+        pause=1,
+    )
 
 
 def create_offsets_topic(replicas: Replicas, topic: str, brokers: list[int]) -> None:
@@ -408,6 +456,8 @@ STORIES = [
     Story(stopped_broker, ["stopped-broker"], THREE_BROKERS),
     Story(lost_broker, ["needed-replica", "lost-broker", "expired-log", "purged-log"], TWO_BROKERS),
     Story(wrong_address, ["wrong-address"], TWO_BROKERS),
+    Story(trimmed_log, ["trimmed-log"], TWO_BROKERS),
+    Story(moved_replica, ["moved-replica"], ClusterKind(2, {"yakt.moves.sizes": "false"})),
     Story(
         power_loss,
         ["replica-in-time", "earlier-start", "replica-too-late"],
