@@ -366,8 +366,8 @@ impl LeaderSoftState {
         self.plans.contains_key(&broker)
     }
 
-    /// Whether this broker is being fenced, shut down or unregistered. It must not be elected, join an ISR or
-    /// get replicas, although its registration is still unfenced.
+    /// Whether this broker is being fenced, shut down or unregistered. It must not be elected or join an ISR,
+    /// although its registration is still unfenced.
     pub fn is_leaving(&self, broker: BrokerId) -> bool {
         self.plans.get(&broker).is_some_and(|(kind, _)| kind.is_leaving())
     }
@@ -390,6 +390,12 @@ impl LeaderSoftState {
         let stopping_brokers =
             self.brokers.iter().filter(|(_, session)| session.shutdown_offset.is_some());
         leaving_brokers.chain(stopping_brokers.map(|(id, _)| *id)).collect()
+    }
+
+    /// The leaving brokers that will be fenced at the end of their plans.
+    pub(crate) fn brokers_being_fenced(&self) -> BTreeSet<BrokerId> {
+        let is_fencing = |kind| matches!(kind, PlanKind::Fence | PlanKind::UncleanRestart);
+        self.plans.iter().filter(|(_, (kind, _))| is_fencing(*kind)).map(|(id, _)| *id).collect()
     }
 
     /// The remaining producer ids of this node.

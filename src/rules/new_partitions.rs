@@ -23,6 +23,7 @@ pub struct RacksMark {
     registrations: Registrations,
     /// Leaving brokers.
     leaving_ids: BTreeSet<BrokerId>,
+    fencing_ids: BTreeSet<BrokerId>,
     decommission_configs: [String; 2],
 }
 
@@ -30,30 +31,38 @@ pub struct RacksMark {
 /// leaving or whose directories are all cordoned (`BrokerHeartbeatManager.usableBrokers`, 4.3.1). Kafka
 /// considers only the heartbeats of leaving brokers. YAKt also considers the registration while the broker is
 /// unfenced, because it remains after a change of leader, and leaves out brokers that are being decommissioned.
+/// Kafka fences a broker at once, so one whose fencing takes several batches counts as fenced.
 pub fn racks(ctx: &DecisionContext<'_>) -> Arc<Racks> {
-    let leaving_ids = ctx.soft_state.leaving_brokers();
+    let fencing_ids = ctx.soft_state.brokers_being_fenced();
+    let leaving_ids = &ctx.soft_state.leaving_brokers() - &fencing_ids;
     let cache_key = RacksMark {
         registrations: ctx.image.registrations(),
         leaving_ids: leaving_ids.clone(),
+        fencing_ids: fencing_ids.clone(),
         decommission_configs: [stored_decommissions(ctx.image), stored_epochs(ctx.image)]
             .map(str::to_owned),
     };
-    ctx.soft_state
-        .racks
-        .get(cache_key, || brokers_by_rack(ctx.image, |broker| !leaving_ids.contains(&broker.id)))
+    ctx.soft_state.racks.get(cache_key, || {
+        brokers_by_rack(ctx.image, &fencing_ids, |broker| !leaving_ids.contains(&broker.id))
+    })
 }
 
 /// The brokers whose new replicas are in sync at once: [`racks`] without fenced brokers.
 pub fn unfenced_racks(image: &Image) -> Racks {
-    brokers_by_rack(image, |broker| !broker.fenced)
+    brokers_by_rack(image, &BTreeSet::new(), |broker| !broker.fenced)
 }
 
 /// The number of brokers with a session that can get new replicas, including fenced ones.
 pub(crate) fn count_usable_session_brokers(image: &Image) -> usize {
-    brokers_by_rack(image, |broker| !image.is_sessionless(broker.id)).broker_count()
+    brokers_by_rack(image, &BTreeSet::new(), |broker| !image.is_sessionless(broker.id))
+        .broker_count()
 }
 
-fn brokers_by_rack(image: &Image, is_included: impl Fn(&BrokerRegistration) -> bool) -> Racks {
+fn brokers_by_rack(
+    image: &Image,
+    fencing_ids: &BTreeSet<BrokerId>,
+    is_included: impl Fn(&BrokerRegistration) -> bool,
+) -> Racks {
     let intent = MoveIntent::of(image);
     let brokers = image
         .brokers()
@@ -61,7 +70,7 @@ fn brokers_by_rack(image: &Image, is_included: impl Fn(&BrokerRegistration) -> b
     Racks::of(brokers.map(|broker| UsableBroker {
         id: broker.id,
         rack: broker.rack.as_deref(),
-        fenced: broker.fenced,
+        fenced: broker.fenced || fencing_ids.contains(&broker.id),
         sessionless: image.is_sessionless(broker.id),
     }))
 }
@@ -184,8 +193,8 @@ pub fn placed(
 mod tests {
     use super::*;
     use crate::records::BrokerRegistrationChangeRecord;
-    use crate::rules::SoftStateChange;
     use crate::rules::test_cluster::TestCluster;
+    use crate::rules::{PlanKind, SoftStateChange};
 
     #[test]
     fn manual_assignment_to_cordoned_broker_is_refused() {
@@ -236,5 +245,22 @@ mod tests {
         assert!(!can_place_three_replicas(&fixture));
         fixture.soft_state.apply(SoftStateChange::Fenced { broker: BrokerId(1) });
         assert!(can_place_three_replicas(&fixture));
+    }
+
+    #[test]
+    fn broker_counts_as_fenced_while_it_is_being_fenced() {
+        let mut fixture = TestCluster::new().with_brokers(3);
+        for (kind, expected_counts) in [
+            (PlanKind::DirectoriesOffline, (3, 3)),
+            (PlanKind::Fence, (3, 2)),
+            (PlanKind::Shutdown, (2, 2)),
+            (PlanKind::UncleanRestart, (3, 2)),
+            (PlanKind::Unregister, (2, 2)),
+        ] {
+            let (broker, directories) = (BrokerId(3), Vec::new());
+            fixture.soft_state.apply(SoftStateChange::PlanBegun { broker, kind, directories });
+            let racks = racks(&fixture.decision_context(0));
+            assert_eq!((racks.broker_count(), racks.unfenced()), expected_counts, "{kind:?}");
+        }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! For example, fencing a broker that leads 100,000 partitions must not delay other requests. Each slice is
 //! decided on the current `ahead`. The last slice writes the record that completes the operation, here the
-//! fence. Until then the broker is *leaving*: it is not chosen as a leader or for new replicas, and its
+//! fence. Until then the broker is *leaving*: it is not chosen as a leader or for an ISR, and its
 //! heartbeats and registrations are held back here. [`shared_slice`] decides the contents of a slice; this file
 //! decides when. The operations run in the order in which they began, each to its end.
 
