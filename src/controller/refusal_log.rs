@@ -7,6 +7,7 @@ use kafka_protocol::error::ResponseError;
 
 use crate::ids::ApiKey;
 use crate::refusal::Refusal;
+use crate::text_escaping::escape_line;
 
 /// Most refusals that are remembered. Beyond it, refusals of further senders are not logged.
 const ENTRIES_MAX: usize = 10_000;
@@ -50,7 +51,7 @@ impl<Who: Ord> RefusalLog<Who> {
         }
         let api = ApiKey::try_from(api).map_or_else(|()| api.to_string(), |api| format!("{api:?}"));
         // The text can contain input of the sender.
-        let reason = refusal.text.escape_debug();
+        let reason = escape_line(&refusal.text);
         Some(format!("{api} of {sender_name} is refused: {:?}, {reason}", refusal.code))
     }
 }

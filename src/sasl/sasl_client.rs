@@ -18,12 +18,13 @@ use super::{COMMAND_CLIENT_ID, CONTROLLER_CLIENT_ID, Mechanism, oauth, plain};
 use crate::ids::{ApiKey, Secret};
 use crate::rules::derive_scram_keys;
 use crate::settings::sasl::{LoginCredentials, OutboundLogin, SaslKeys};
+use crate::text_escaping::escape_line;
 
 /// A login is renewed after this percentage of its lifetime, plus up to ten more, so that the nodes of a
 /// cluster do not renew at once (`SaslClientAuthenticator`, 4.3.1: 85 to 95).
 const REAUTH_LIFETIME_PERCENT: i64 = 85;
 /// Maximum length of a response text in an error message.
-const LOGGED_TEXT_CHARS_MAX: usize = 400;
+const LOGGED_TEXT_CHARS_MAX: usize = 1_000;
 
 /// What to do after a response.
 #[derive(Debug, PartialEq, Eq)]
@@ -261,7 +262,18 @@ impl SaslClient {
     }
 }
 
-/// Shortens and escapes a text from the server for the log.
+/// Shortens and escapes a text from the server for the log. Quotes stay, because it can contain a command.
 fn text_for_log(text: &str) -> String {
-    text.chars().take(LOGGED_TEXT_CHARS_MAX).flat_map(char::escape_debug).collect()
+    escape_line(text).chars().take(LOGGED_TEXT_CHARS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn command_at_the_end_of_a_long_text_is_unchanged() {
+        let text = "x".repeat(500) + " --add-config 'SCRAM-SHA-512=[password=...]'";
+        assert_eq!(text_for_log(&format!("\n{text}")), format!(r"\n{text}"));
+    }
 }

@@ -15,6 +15,7 @@ use crate::sasl::{
     DelegationTokenCredential, LoginRole, ScramCredential, constant_time_eq, name_for_log,
 };
 use crate::settings::sasl::{EnabledMechanism, Mechanism};
+use crate::text_escaping::quote_shell_argument;
 
 /// A login after the server's first message.
 #[derive(Debug)]
@@ -187,7 +188,8 @@ impl ScramChallenge {
             "User {user} has no SCRAM credential: its password is only in the sasl.jaas.config of \
              controllers, and is valid only between them. A controller knows no credential until a \
              leader has reached it; the logs of the controllers say why none has. If the quorum has a \
-             leader, create one with kafka-configs --alter --entity-type users --entity-name {user} --add-config '{}=[password=...]'",
+             leader, create one with kafka-configs --alter --entity-type users --entity-name {} --add-config '{}=[password=...]'",
+            quote_shell_argument(&self.user),
             mechanism.name()
         );
         LoginRejection::with_client_message(text.clone(), text)
