@@ -231,6 +231,11 @@ pub trait AnyWriteRequest: Send {
     fn needs_observer_positions(&self) -> bool {
         false
     }
+    /// The struct of a Kafka request.
+    #[doc(hidden)]
+    fn as_any(&self) -> &dyn Any {
+        &()
+    }
 }
 
 /// A response of any type. The connection's task encodes it, not the controller.
@@ -305,6 +310,9 @@ impl<R: WriteRequest> AnyWriteRequest for TypedRequest<R> {
     }
     fn heartbeat(&self) -> Option<(BrokerId, BrokerEpoch)> {
         self.0.heartbeat()
+    }
+    fn as_any(&self) -> &dyn Any {
+        &self.0
     }
 }
 

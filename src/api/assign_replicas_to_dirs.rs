@@ -3,7 +3,8 @@
 //! A directory that is not registered as online counts as failed: the assignment is stored, and the broker
 //! leaves the ISR and the leadership of these partitions
 //! (`ReplicationControlManager.handleAssignReplicasToDirs`, 4.3.1). Assignments that do not fit into one
-//! decision get an error; brokers send them again (`AssignmentsManager`, 4.3.1).
+//! decision get an error; brokers send them again (`AssignmentsManager`, 4.3.1). The controller refuses the
+//! directories of a process that is not registered (`controller/quorum_controller/directory_owners.rs`).
 //!
 //! A replica that moves from a directory that is not online has lost its records (`rules/offline_partitions.rs`).
 

@@ -25,6 +25,7 @@
 
 mod deferred_responses;
 mod background;
+mod directory_owners;
 mod events_and_effects;
 mod multi_batch_operations;
 mod proposing;
@@ -37,6 +38,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use self::deferred_responses::{DeferredResponses, WaitingRequest};
+use self::directory_owners::DirectoryOwners;
 pub use self::events_and_effects::{
     ControllerEvent, ElectionCounts, FenceCounts, QueuedRequest, ReplyCallback, RequestResult,
     RequestTimes, SeenHeartbeat, StepEffects, StepTime,
@@ -110,6 +112,7 @@ struct LeaderState {
     /// After a background task failed, none is started until then.
     tasks_paused_until: Ticks,
     refusal_log: RefusalLog<BrokerId>,
+    directory_owners: DirectoryOwners,
     /// Requests for unclean elections that wait for the answers of brokers.
     requests_awaiting_logs: Vec<QueuedRequest>,
     /// When they are decided again.

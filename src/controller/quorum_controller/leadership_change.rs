@@ -6,6 +6,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use super::directory_owners::DirectoryOwners;
 use super::multi_batch_operations::MultiBatchOperations;
 use super::{
     ActiveController, ControllerEvent, LeaderState, QuorumController, StepEffects, StepTime,
@@ -84,6 +85,7 @@ impl QuorumController {
             pending_resync: None,
             last_step_at: now.ticks,
             tasks_paused_until: now.ticks,
+            directory_owners: DirectoryOwners::default(),
             refusal_log: RefusalLog::default(),
             requests_awaiting_logs: Vec::new(),
             retry_awaiting_at: now.ticks,

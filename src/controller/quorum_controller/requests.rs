@@ -60,7 +60,7 @@ impl ActiveController<'_> {
 
     fn decide(&mut self, queued_request: QueuedRequest) {
         let ctx = self.decision_context(&queued_request.caller, queued_request.version);
-        let Some(result) =
+        let Some(mut result) =
             catch_panic(queued_request.source, || queued_request.request.decide(&ctx))
         else {
             return self.effects.refuse_request(queued_request.into(), refusal::internal());
@@ -68,6 +68,12 @@ impl ActiveController<'_> {
         if let (Some(broker), ChangeSource::Kafka(api)) =
             (queued_request.request.broker(), queued_request.source)
         {
+            let (request, host) = (queued_request.request.as_any(), &queued_request.caller.host);
+            let (owners, image) = (&mut self.leader.directory_owners, &self.leader.ahead_image);
+            owners.note_request(image, request, host, result.as_ref().err());
+            if let Some(request) = request.downcast_ref() {
+                result = result.and_then(|it| owners.check(image, request, host).map(|()| it));
+            }
             match &result {
                 Ok(_) => self.leader.refusal_log.forget(broker, api as i16),
                 Err(refusal) => {
