@@ -356,6 +356,16 @@ def seven_tabs_live_beside_each_other(look: Look) -> None:
     look.page = look.open()
 
 
+def a_failed_request_ends_the_last_health(look: Look) -> None:
+    page = look.page.context.new_page()
+    page.goto(look.cluster.root())
+    verdict = page.get_by_role("status").get_by_role("link")
+    expect(verdict).to_have_count(1)
+    page.route("**/v1/health", lambda route: route.abort())
+    expect(verdict).to_have_count(0)
+    page.close()
+
+
 def a_controller_that_dies_is_a_problem(look: Look) -> None:
     leader = look.cluster.get("/v1/cluster")["controller"]
     dying = next(node for node in CONTROLLERS[1:] if node != leader)
@@ -419,6 +429,7 @@ LOOKS: list[Callable[[Look], None]] = [
     reading_position.position_waits_for_a_slow_list,
     reading_position.scrolling_ends_the_wait_for_a_slow_list,
     seven_tabs_live_beside_each_other,
+    a_failed_request_ends_the_last_health,
     a_controller_that_dies_is_a_problem,
     a_stopped_node_says_that_the_page_is_old,
 ]

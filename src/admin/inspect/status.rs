@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
-use hyper::Method;
+use hyper::{Method, StatusCode};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
 use kafka_protocol::messages::{
@@ -18,10 +18,10 @@ use tokio::time::{Instant, sleep, timeout};
 use super::observe::status_from_log;
 use super::probe_voters::PROBE_TIMEOUT;
 use crate::api::{COUNTS_TAG, decode_counts};
-use crate::client::http_client::HttpClient;
+use crate::client::http_client::{HttpClient, HttpStatusError};
 use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
 use crate::controller::cluster_health_monitor::{
-    self, CONFIRMATION_CHECK_INTERVAL, ControllerVersions, DESCRIBE_QUORUM_VERSION,
+    self, CONFIRMATION_CHECK_INTERVAL, ControllerVersions, DESCRIBE_QUORUM_VERSION, HEALTH_TAG,
     HEARTBEAT_WAIT_MS_MAX, HealthAnswer, VoterAddresses,
 };
 use crate::ids::{BrokerId, Epoch, Millis, NO_BROKER, Offset};
@@ -34,6 +34,7 @@ use crate::settings::listeners::join;
 const LAG_TIME_MAX_MS: Millis = 5_000;
 /// Maximum number of responses to request for partitions, of 2,000 partitions each.
 const PAGES_MAX: usize = 10_000;
+const UNKNOWN_HEALTH: &str = "the health of the cluster is unknown";
 
 /// The state of a cluster.
 #[derive(Debug, Default)]
@@ -99,7 +100,7 @@ pub(crate) struct StatusDetails {
     pub(crate) versions: ControllerVersions,
     /// Releases before 0.3.0 tell them only over HTTP.
     pub(crate) voters: VoterAddresses,
-    /// Sentences about settings without effect. HTTP does not have them.
+    /// Sentences about settings without effect and about denied clients. HTTP does not have them.
     pub(crate) notes: Vec<String>,
 }
 
@@ -198,6 +199,8 @@ pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
         let behind_ms = voter["behind_ms"].as_i64();
         Ok(VoterStatus { id: id(voter)?, address, lag, behind_ms })
     };
+    let has_health_route = cluster["observer"].is_object()
+        || list(&quorum, "voters").iter().any(|voter| voter["version"].is_string());
     let quorum = match quorum["leader"].as_i64() {
         None => None,
         Some(leader) => Some(QuorumStatus {
@@ -209,9 +212,7 @@ pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
         }),
     };
     let broker = |broker: &Value| Ok((id(broker)?, broker["fenced"] == true));
-    // Nodes of older releases do not have this route.
-    let health = client.request_json(Method::GET, "/v1/health").await.ok();
-    let health = health.and_then(|health| serde_json::from_value(health).ok());
+    let health = health_over_http(client, has_health_route).await.context(UNKNOWN_HEALTH)?;
     let status = ClusterStatus {
         cluster_id: cluster["cluster_id"].as_str().unwrap_or_default().to_owned(),
         quorum,
@@ -223,6 +224,16 @@ pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
         health: ClusterHealth::default(),
     };
     Ok(status.with_health(health))
+}
+
+/// `None`: the node runs a release without this route. A proxy can answer 404 too, so that is an error if the node is known to
+/// have the route.
+async fn health_over_http(client: &HttpClient, has_route: bool) -> Result<Option<ClusterHealth>> {
+    let is_not_found = |error: &HttpStatusError| error.status == StatusCode::NOT_FOUND;
+    match client.request_json(Method::GET, "/v1/health").await {
+        Err(error) if !has_route && error.downcast_ref().is_some_and(is_not_found) => Ok(None),
+        response => Ok(Some(serde_json::from_value(response?)?)),
+    }
 }
 
 impl ClusterStatus {
@@ -334,7 +345,9 @@ async fn describe_quorum_and_health(
 ) -> Result<(Option<QuorumStatus>, Option<HealthAnswer>)> {
     let request = cluster_health_monitor::describe_quorum(None);
     let response = client.send(DESCRIBE_QUORUM_VERSION, &request).await?;
-    Ok((parse_quorum(&response)?, HealthAnswer::from_response(&response)))
+    let health = response.unknown_tagged_fields.get(&HEALTH_TAG);
+    let health = health.map(|json| serde_json::from_slice(json)).transpose();
+    Ok((parse_quorum(&response)?, health.context(UNKNOWN_HEALTH)?))
 }
 
 fn parse_quorum(response: &DescribeQuorumResponse) -> Result<Option<QuorumStatus>> {

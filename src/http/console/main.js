@@ -40,11 +40,13 @@ function Page() {
   const [showsKeys, showKeys] = useState(false);
   const read = useRead("/v1/cluster");
   // During an outage the node scans all partitions for this, so only the overview asks after each commit.
-  const health = useRead(at === null ? "/v1/health" : null, screen !== "");
+  const healthRead = useRead(at === null ? "/v1/health" : null, screen !== "");
   const cluster = read.data;
   const first = useFirstChange();
   const { state, since } = useLive();
   const isLost = state === "lost" && since !== null;
+  // After a failed request the health is unknown. Only a page that is marked as out of date keeps the last one.
+  const health = healthRead.problem === null || isLost ? healthRead : { ...healthRead, data: null };
   const shown = useRef(`${screen} ${name}`);
   useEffect(() => listenToKeys(() => showKeys((shows) => !shows)), []);
   useEffect(() => {
