@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use tokio::time::Instant;
 
-use super::kafka_client::{KafkaClient, client_security, read_properties};
+use super::kafka_client::{KafkaClient, client_security, hide_joined_secrets, read_properties};
 use crate::environment::spawn_blocking;
 use crate::ids::security_protocol;
 use crate::locks::lock;
@@ -40,7 +40,14 @@ impl BrokerConnector {
         settings.yakt_moves_sizes.then_some(connector)
     }
 
-    /// The security settings of the client configuration.
+    /// [`Self::security`] with an error that any client may read.
+    pub(crate) async fn security_with_public_error(&self) -> Result<ConnectionSecurity> {
+        self.security().await.ok().context(
+            "the file of yakt.moves.client.config is missing or invalid; `yakt doctor` on the controller shows the reason",
+        )
+    }
+
+    /// The security settings of the client configuration. The error can quote that file, so it is only for the log and `yakt doctor`.
     pub(crate) async fn security(&self) -> Result<ConnectionSecurity> {
         let Some(file) = self.settings.yakt_moves_client_config.clone() else {
             return Ok(self.plain_security.clone());
@@ -51,8 +58,10 @@ impl BrokerConnector {
             return Ok(cached_security);
         }
         let task = spawn_blocking(move || {
-            let (listener, keys) = client_security(&read_properties(&file)?)?;
+            let properties = read_properties(&file)?;
+            let (listener, keys) = client_security(&properties)?;
             ConnectionSecurity::to_dial(listener, &keys)
+                .map_err(|error| hide_joined_secrets(&properties, error))
         });
         let security = task.await?.context("yakt.moves.client.config")?;
         *lock(&self.cached_security) = Some((Instant::now(), security.clone()));

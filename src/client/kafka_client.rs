@@ -129,7 +129,24 @@ pub(crate) fn client_security(
     } else {
         listener_security::of_broker(properties)
     };
-    keys.map_err(anyhow::Error::msg)
+    keys.map_err(|reason| hide_joined_secrets(properties, anyhow::Error::msg(reason)))
+}
+
+/// Replaces an error about these properties if it could quote a secret, because lines of their file are joined.
+pub(super) fn hide_joined_secrets(
+    properties: &BTreeMap<String, String>,
+    error: anyhow::Error,
+) -> anyhow::Error {
+    const SECRET_ENDINGS: [&str; 4] = ["password", "secret", "jaas.config", "keystore.key"];
+    let is_secret = |key: &str| SECRET_ENDINGS.iter().any(|it| key.trim_end().ends_with(it));
+    // Errors never quote the value of a secret key.
+    let mut entries = properties.iter().filter(|(key, _)| key.contains('.') && !is_secret(key));
+    match entries.find(|(_, value)| value.replace(": ", "=").rsplit('=').skip(1).any(is_secret)) {
+        Some((key, _)) => anyhow::anyhow!(
+            "the value of {key} contains other keys: each key needs a line of its own"
+        ),
+        None => error,
+    }
 }
 
 /// The address of this node on its own machine.

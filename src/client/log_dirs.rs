@@ -38,7 +38,8 @@ pub(crate) async fn query_log_dirs<S: Default + Send + 'static>(
     add: fn(&mut S, &Image, BrokerId, LogDirsResult),
 ) -> S {
     let deadline = Instant::now() + MEASURE_TIMEOUT;
-    let security = connector.security().await.map_err(|error| format!("{error:#}"));
+    let security =
+        connector.security_with_public_error().await.map_err(|error| format!("{error:#}"));
     let brokers =
         image.brokers().filter(|broker| broker.is_active() && !image.is_sessionless(broker.id));
     let brokers: Vec<_> = brokers.collect();

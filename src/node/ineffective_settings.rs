@@ -59,6 +59,11 @@ pub(super) async fn watch_settings(
         let mut reported = Observations::new();
         loop {
             let found = check_login_at_brokers(&connector, &settings, &published).await;
+            if found.as_ref().is_some_and(|finding| !reported.contains(finding))
+                && let Err(error) = connector.security().await
+            {
+                tracing::warn!("the login at brokers cannot be used: {error:#}");
+            }
             report(&findings, &mut reported, found.into_iter().collect());
             sleep(LOGIN_CHECK_INTERVAL).await;
         }
@@ -141,7 +146,7 @@ async fn check_login_at_brokers(
     settings: &Settings,
     published: &watch::Receiver<Arc<PublishedState>>,
 ) -> Option<(FindingKind, String)> {
-    let security = match connector.security().await {
+    let security = match connector.security_with_public_error().await {
         Ok(security) => security,
         Err(error) => {
             let text = format!("the login at brokers cannot be used: {error:#}");

@@ -154,7 +154,7 @@ impl BrokerFileCache {
         let request = async move {
             let _permit = connections.acquire().await?;
             let exchange = async {
-                let security = connector.security().await?;
+                let security = connector.security_with_public_error().await?;
                 BrokerFile::fetch_from_broker(
                     &mut connector.connect(&listeners, &security).await?,
                     id,

@@ -9,7 +9,7 @@ use super::values::canonical;
 use super::{ConfigLayers, MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE, convert_to_ms};
 use crate::ids::BrokerId;
 use crate::rules::config_keys::{self, BROKER, ConfigKey, TOPIC};
-use crate::text_escaping::{escape_line, quote_shell_argument};
+use crate::text_escaping::escape_line;
 
 /// The value in the file of a controller applies to these keys whatever is stored.
 const ALWAYS_APPLIED_KEYS: [&str; 2] = ["config.providers", "max.connections"];
@@ -24,6 +24,8 @@ pub(crate) struct OverriddenSetting<'a> {
     stored_name: &'a str,
     stored_value: String,
     is_cluster_wide: bool,
+    /// Whether the cluster has a value for the key, which applies if that of the node is deleted.
+    has_cluster_value: bool,
 }
 
 impl<'a> OverriddenSetting<'a> {
@@ -44,6 +46,7 @@ impl<'a> OverriddenSetting<'a> {
                 stored_name: name,
                 stored_value,
                 is_cluster_wide,
+                has_cluster_value: layers.cluster.contains_key(name),
             })
         };
         entries.filter_map(overridden_setting).collect()
@@ -54,34 +57,46 @@ impl<'a> OverriddenSetting<'a> {
         let number = |text: &str| text.parse::<i64>().ok();
         match self.stored_name {
             MIN_INSYNC_REPLICAS => number(&self.stored_value) < number(&self.file_value),
-            UNCLEAN_LEADER_ELECTION_ENABLE => self.stored_value == "true",
+            UNCLEAN_LEADER_ELECTION_ENABLE => {
+                self.stored_value == "true" && self.file_value == "false"
+            }
             _ => false,
         }
     }
 
     /// The cause and the remedy, without a full stop. `connection` has the options with which `kafka-configs.sh` reaches
     /// `node`, whose file this is.
+    ///
+    /// There is a remedy only if it makes records safer. A stored value governs the brokers, so applying a file can delete records.
     pub(crate) fn describe(&self, node: BrokerId, connection: &str) -> String {
         let entry = |name: &str, value: &str| {
-            let text =
-                if self.key.is_sensitive() { name.to_owned() } else { format!("{name}={value}") };
+            // A value with another entry in it can have any secret of the file.
+            let is_secret = self.key.is_sensitive() || value.contains('=');
+            let text = if is_secret { name.to_owned() } else { format!("{name}={value}") };
             escape_line(&text).to_string()
         };
         let Self { stored_name: name, file_value: value, .. } = self;
-        let (scope, change) = if self.is_cluster_wide {
-            // Kafka refuses to delete `min.insync.replicas` there.
-            let value = if value.contains(',') { format!("[{value}]") } else { value.clone() };
-            let entry = quote_shell_argument(format!("{name}={value}"));
-            ("the cluster", format!("--entity-default --add-config {entry}"))
+        let file_entry = entry(self.file_entry.0, self.file_entry.1.trim());
+        let stored_entry = entry(name, &self.stored_value);
+        let (scope, entity) = if self.is_cluster_wide {
+            ("the cluster", "--entity-default".to_owned())
         } else {
-            let name = quote_shell_argument(name);
-            ("this node", format!("--entity-name {} --delete-config {name}", node.0))
+            ("this node", format!("--entity-name {}", node.0))
+        };
+        if !self.weakens_durability() {
+            return format!(
+                "{file_entry} in the file has no effect; {stored_entry} is stored for {scope}, and applies"
+            );
+        }
+        // Kafka also refuses to delete the cluster's `min.insync.replicas`.
+        let change = if self.has_cluster_value {
+            format!("--add-config {name}={value}")
+        } else {
+            format!("--delete-config {name}")
         };
         format!(
-            "{} in the file has no effect, because {} is stored for {scope}. To apply the file, run \
-             `kafka-configs.sh {connection} --alter --entity-type brokers {change}`. Otherwise remove the key from the file",
-            entry(self.file_entry.0, self.file_entry.1.trim()),
-            entry(name, &self.stored_value)
+            "{file_entry} in the file has no effect, because {stored_entry} is stored for {scope}. To apply the file, run \
+             `kafka-configs.sh {connection} --alter --entity-type brokers {entity} {change}`. Otherwise remove the key from the file"
         )
     }
 }
@@ -128,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn overridden_key_is_named_with_its_command() {
+    fn overridden_key_has_a_command_only_if_that_makes_records_safer() {
         let text = "min.insync.replicas=2 in the file has no effect, because min.insync.replicas=1 is stored for the cluster. \
                     To apply the file, run `kafka-configs.sh AT --alter --entity-type brokers --entity-default --add-config \
                     min.insync.replicas=2`. Otherwise remove the key from the file";
@@ -137,41 +152,28 @@ mod tests {
             [(true, text.into())]
         );
         let unclean = |value| format!("unclean.leader.election.enable={value}");
-        for (file, cluster, node, is_weaker, command) in [
+        let min_isr = |value| format!("min.insync.replicas={value}");
+        for (file, cluster, node, command) in [
+            (&*min_isr(2), &*min_isr(10), "", None),
+            (&*unclean("false"), &*unclean("TRUE"), "", Some("election.enable=false`")),
+            (&*unclean("true"), &*unclean("false"), "", None),
+            ("log.retention.hours=168", "log.retention.ms=-1", "", None),
+            ("log.cleanup.policy=delete", "log.cleanup.policy=compact", "", None),
+            ("ssl.keystore.location=a", "", "listener.name.c.ssl.keystore.location=b", None),
+            (&*min_isr(2), "", &*min_isr(1), Some("-name 7 --delete-config min.insync.replicas`")),
             (
-                "min.insync.replicas=2",
-                "min.insync.replicas=10",
-                "",
-                false,
-                "min.insync.replicas=2`",
-            ),
-            (&*unclean("false"), &*unclean("TRUE"), "", true, "election.enable=false`"),
-            (&*unclean("true"), &*unclean("false"), "", false, "election.enable=true`"),
-            ("log.retention.hours=1", "log.retention.ms=5", "", false, "log.retention.ms=3600000`"),
-            (
-                "log.cleanup.policy=compact,delete",
-                "log.cleanup.policy=delete",
-                "",
-                false,
-                "'log.cleanup.policy=[compact,delete]'`",
-            ),
-            (
-                "min.insync.replicas=2",
-                "min.insync.replicas=3",
-                "min.insync.replicas=1",
-                true,
-                "--entity-name 7 --delete-config min.insync.replicas`",
-            ),
-            (
-                "ssl.keystore.location=a",
-                "",
-                "listener.name.c.ssl.keystore.location=b",
-                false,
-                "--delete-config listener.name.c.ssl.keystore.location`",
+                &*min_isr(3),
+                &*min_isr(1),
+                &*min_isr(2),
+                Some("7 --add-config min.insync.replicas=3`"),
             ),
         ] {
             let found = find(file, cluster, node);
-            let is_expected = matches!(&found[..], [(weaker, text)] if *weaker == is_weaker && text.contains(command));
+            let is_expected = match (&found[..], command) {
+                ([(true, text)], Some(command)) => text.contains(command),
+                ([(false, text)], None) => !text.contains("kafka-configs"),
+                _ => false,
+            };
             assert!(is_expected, "{file}: {found:?}");
         }
     }
@@ -192,8 +194,15 @@ mod tests {
 
     #[test]
     fn passwords_are_not_shown() {
-        let found =
-            find("ssl.key.password=hunter2", "", "listener.name.c.ssl.key.password=hunter3");
-        assert!(matches!(&found[..], [(false, text)] if !text.contains("hunter")), "{found:?}");
+        for (file, node) in [
+            ("ssl.key.password=hunter2", "listener.name.c.ssl.key.password=hunter3"),
+            (
+                "ssl.keystore.location=a,ssl.key.password=hunter2",
+                "listener.name.c.ssl.keystore.location=b",
+            ),
+        ] {
+            let found = find(file, "", node);
+            assert!(matches!(&found[..], [(false, text)] if !text.contains("hunter")), "{found:?}");
+        }
     }
 }
