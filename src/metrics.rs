@@ -21,7 +21,7 @@ use broker_listeners::BrokerListeners;
 use ended_processes::EndedProcesses;
 use node_findings::NodeFindings;
 use quorum_metrics::QuorumMetrics;
-use refusals::{DeniedBrokers, RefusedTopics};
+use refusals::{BrokerLogins, RefusedTopics};
 
 /// APIs with numbers from 0 up to this one have their own metrics; all others share one entry.
 const API_KEY_MAX: usize = 127;
@@ -63,8 +63,8 @@ pub struct Metrics {
     pub(crate) broker_listeners: BrokerListeners,
     /// For how long the metadata of each broker has stood still, by its heartbeats.
     pub(crate) metadata_standstill_ms: Mutex<BTreeMap<BrokerId, i64>>,
-    /// The brokers that the ACLs lock out.
-    pub(crate) denied_brokers: DeniedBrokers,
+    /// Who has acted as a broker, and whom the ACLs have denied that.
+    pub(crate) broker_logins: BrokerLogins,
     /// The internal topics that cannot be created.
     pub(crate) refused_topics: RefusedTopics,
     /// The processes of brokers that have ended on a running host.

@@ -20,7 +20,7 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use self::event_reader::read_events;
+use self::event_reader::{read_events, read_registrant};
 use self::leader_searches::LeaderSearches;
 use super::kafka_request::KafkaRequest;
 use super::large_reads::{LargeReadQueue, SMALL_READ_ITEMS_MAX};
@@ -30,7 +30,7 @@ use super::read_context::view;
 use crate::build_info::RELEASE_AND_COMMIT;
 use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
-use crate::ids::{ApiKey, BrokerId, Epoch, METADATA_TOPIC};
+use crate::ids::{ApiKey, BrokerId, Epoch, METADATA_TOPIC, Offset};
 use crate::locks::lock;
 use crate::metrics::Metrics;
 use crate::rules::Caller;
@@ -83,7 +83,7 @@ pub(crate) struct HealthAnswer {
     /// follower's forwarded requests would wait, too.
     #[serde(default)]
     pub(crate) is_provisional: bool,
-    /// Sentences about settings without effect that are no problem of the cluster.
+    /// Sentences about settings without effect and about denied clients, which are no problem of the cluster.
     #[serde(default)]
     pub(crate) notes: Vec<String>,
 }
@@ -185,11 +185,12 @@ impl HealthMonitor {
         tokio::join!(self.exchange_conditions(&leader), self.follow_log());
     }
 
-    /// Keeps the recent events up to date.
+    /// Keeps the recent events and the logins of the brokers up to date.
     async fn follow_log(&self) {
         // After a large failure a read takes seconds, for which no evaluation should wait.
         let read_queue = LargeReadQueue::new("health-events");
         let mut before = Arc::clone(&self.published_state.borrow());
+        self.read_broker_logins(&read_queue, &before, 0).await;
         loop {
             tokio::time::sleep(CHANGE_CHECK_INTERVAL).await;
             let after = Arc::clone(&self.published_state.borrow());
@@ -197,6 +198,7 @@ impl HealthMonitor {
             if before.log.end() == after.log.end() {
                 continue;
             }
+            self.read_broker_logins(&read_queue, &after, before.image.end_offset()).await;
             let mut events = Arc::clone(&lock(&self.state).events);
             let read = read_queue.run(move || {
                 read_events(Arc::make_mut(&mut events), &before, &after);
@@ -204,6 +206,28 @@ impl HealthMonitor {
             });
             if let Ok(events) = read.await {
                 lock(&self.state).events = events;
+            }
+        }
+    }
+
+    /// Notes who has sent the registrations from this offset on. So followers and restarted nodes know the users of the brokers.
+    async fn read_broker_logins(
+        &self,
+        queue: &LargeReadQueue,
+        state: &Arc<PublishedState>,
+        start: Offset,
+    ) {
+        let logins = &self.metrics.broker_logins;
+        logins.remove_unregistered(|id| state.image.broker(id).is_some());
+        if !self.settings.authorizer_is_set {
+            return;
+        }
+        let brokers = state.image.brokers().filter(|it| it.registered_at >= start);
+        let offsets: Vec<_> = brokers.map(|it| (it.id, it.registered_at)).collect();
+        for (broker, offset) in offsets {
+            let state = Arc::clone(state);
+            if let Ok(Some(client)) = queue.run(move || read_registrant(&state.log, offset)).await {
+                logins.note_accepted(broker, client);
             }
         }
     }
@@ -381,8 +405,8 @@ impl HealthMonitor {
         valid_health.map(|latest_report| latest_report.health.clone())
     }
 
-    /// The response to a request with [`HEALTH_TAG`]: the health as this node judges it. Topics that the caller may not
-    /// describe are not named.
+    /// The response to a request with [`HEALTH_TAG`]: the health as this node judges it. Topics and settings that the caller
+    /// may not describe are not named.
     pub fn answer(&self, report: &[u8], caller: &Caller) -> Option<Bytes> {
         // Only controllers can send requests as a node.
         if caller.is_trusted()
@@ -403,21 +427,15 @@ impl HealthMonitor {
         let mut health = self.evaluate();
         let state = self.current_state();
         let view = view(&state, &self.settings, caller, 0);
-        health.hide_topics(&view);
+        let reports = self.current_reports(&state);
+        let mut notes = NodeReport::notes(&reports);
+        health.hide_from(&view, &mut notes);
+        notes.extend(NodeReport::claims(&reports, &state.image, false));
         let ids = state.quorum.voters.iter().map(|voter| voter.id);
         let voters = ids.map(|id| (id.0, voter_address(&view, id))).collect();
         let (versions, is_provisional) = (self.controller_versions(), self.is_provisional(&health));
-        let answer = HealthAnswer { health, versions, voters, is_provisional, notes: self.notes() };
+        let answer = HealthAnswer { health, versions, voters, is_provisional, notes };
         serde_json::to_vec(&answer).ok().map(Bytes::from)
-    }
-
-    /// The notes of this node, and of those that have reported to it lately.
-    fn notes(&self) -> Vec<String> {
-        let (now, local_report) = (self.clock.ticks(), self.local_report());
-        let state = lock(&self.state);
-        let reports = state.node_conditions.values();
-        let reports = reports.filter(|(time, _)| now.ms_since(*time) <= AGE_MS_MAX);
-        NodeReport::notes(reports.map(|(_, report)| report).chain([&local_report]))
     }
 
     /// The version of this node, and those that it has heard of lately from the others or from its leader.

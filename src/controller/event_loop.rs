@@ -247,9 +247,9 @@ impl ControllerLoop {
         if let Some(files) = &self.broker_files {
             self.controller.set_broker_files(files.borrow().clone());
         }
-        requests
-            .iter_mut()
-            .for_each(|queued_request| self.loop_metrics.record_dequeue(queued_request));
+        requests.iter_mut().for_each(|queued_request| {
+            self.loop_metrics.record_dequeue(queued_request, self.controller.ahead())
+        });
         self.step(ControllerEvent::Requests(requests));
     }
 

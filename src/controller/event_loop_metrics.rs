@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::BrokerRegistrationRequest;
 
 use crate::api::refused_internal_topics;
 use crate::controller::quorum_controller::{
@@ -15,8 +16,14 @@ use crate::ids::{ApiKey, BrokerId};
 use crate::image::Image;
 use crate::locks::lock;
 use crate::metrics::Metrics;
+use crate::metrics::refusals::{ClientIdentity, DeniedRequest};
 use crate::rules::LeaderSoftState;
+use crate::settings::listeners::join;
+use crate::text_escaping::escape_line;
 use crate::time_and_random::{Clock, Ticks};
+
+/// The longest host name of DNS.
+const HOST_BYTES_MAX: usize = 253;
 
 pub(super) struct ControllerMetrics {
     pub(super) metrics: Arc<Metrics>,
@@ -41,17 +48,21 @@ impl ControllerMetrics {
     }
 
     /// Records that a request leaves the mailbox: its queue time ends and its processing time begins.
-    pub(super) fn record_dequeue(&self, queued_request: &mut QueuedRequest) {
+    pub(super) fn record_dequeue(&self, queued_request: &mut QueuedRequest, image: Option<&Image>) {
         let started_at = self.clock.ticks();
         self.metrics.operations_started.inc();
         self.metrics.queue_time.note(queued_request.arrived, started_at);
         let queue_us = started_at.0.saturating_sub(queued_request.arrived.0);
         let is_heartbeat = queued_request.request.heartbeat().is_some();
-        let is_registration =
-            queued_request.source == ChangeSource::Kafka(ApiKey::BrokerRegistration);
-        let registering_broker = queued_request.request.broker().filter(|_| is_registration);
+        let registration = queued_request.request.as_any().downcast_ref();
+        let addresses = registration.zip(image).map(|(request, image)| {
+            describe_addresses(request, &queued_request.caller.host, image)
+        });
+        let broker =
+            queued_request.request.broker().filter(|_| is_heartbeat || addresses.is_some());
+        let end_offset = image.map_or(0, Image::end_offset);
         let is_creation = queued_request.source == ChangeSource::Kafka(ApiKey::CreateTopics);
-        let creator = is_creation.then(|| Arc::clone(&queued_request.caller.principal));
+        let caller = Arc::clone(&queued_request.caller);
         let metrics = Arc::clone(&self.metrics);
         let clock = Arc::clone(&self.clock);
         let reply = std::mem::replace(&mut queued_request.reply, Box::new(|_| {}));
@@ -67,20 +78,34 @@ impl ControllerMetrics {
                 Some(ResponseError::UnknownServerError) => metrics.faults.inc(),
                 _ => {}
             }
-            match (registering_broker, response.result.as_ref().err()) {
-                (Some(broker), None) => metrics.registration_accepted(broker),
-                (Some(broker), Some((refusal, _)))
-                    if !matches!(
-                        refusal.code,
-                        ResponseError::NotController | ResponseError::RequestTimedOut
-                    ) =>
-                {
-                    metrics.registration_refused(broker, &refusal.text, clock.ticks());
+            let client = || ClientIdentity::new(&caller.principal, &caller.host);
+            match (broker, &response.result, addresses) {
+                (Some(broker), Ok(_), addresses) => {
+                    metrics.broker_logins.note_accepted(broker, client());
+                    if addresses.is_some() {
+                        metrics.registration_accepted(broker);
+                    }
                 }
+                (Some(broker), Err((refusal, _)), Some(addresses)) => match refusal.code {
+                    ResponseError::NotController | ResponseError::RequestTimedOut => {}
+                    ResponseError::ClusterAuthorizationFailed => {
+                        let request = DeniedRequest { denied_at: clock.ticks(), end_offset };
+                        metrics.broker_logins.note_denied(broker, client(), request);
+                    }
+                    ResponseError::DuplicateBrokerRegistration => {
+                        let reason = format!("{} {addresses}", refusal.text);
+                        metrics.registration_refused(broker, &reason, clock.ticks());
+                    }
+                    _ => metrics.registration_refused(broker, &refusal.text, clock.ticks()),
+                },
                 _ => {}
             }
-            if let (Some(creator), Ok(body)) = (&creator, &response.result) {
-                for (topic, explanation) in refused_internal_topics(&**body, creator) {
+            if is_creation && let Ok(body) = &response.result {
+                let broker_principal = || {
+                    Some(&*caller.principal)
+                        .filter(|it| metrics.broker_logins.is_broker_principal(it))
+                };
+                for (topic, explanation) in refused_internal_topics(&**body, broker_principal) {
                     if metrics.refused_topics.note(topic, explanation.clone(), clock.ticks()) {
                         tracing::warn!("an internal topic cannot be created. {explanation}");
                     }
@@ -166,11 +191,34 @@ impl ControllerMetrics {
     }
 }
 
+/// Where the registered process and the sender of this request are, in case it is refused as a duplicate.
+fn describe_addresses(request: &BrokerRegistrationRequest, host: &str, image: &Image) -> String {
+    let registered = image.broker(request.broker_id).and_then(|it| it.end_points.first());
+    let addresses = [
+        registered.map(|it| (it.host.as_str(), it.port)),
+        request.listeners.first().map(|it| (it.host.as_str(), it.port)),
+    ];
+    let [registered, refused] = addresses.map(|address| match address {
+        Some((host, port)) if host.len() <= HOST_BYTES_MAX => join(&escape_line(host), port),
+        _ => "no valid address".to_owned(),
+    });
+    format!(
+        "The registered broker advertises {registered}. The refused one advertises {refused}, and connects from {host}. If both \
+         run, give the refused one another node.id."
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::controller::quorum_controller::RequestResult;
     use crate::records::{RegisterBrokerRecord, UnregisterBrokerRecord};
+    use crate::refusal;
+    use crate::rules::Caller;
+    use crate::rules::authorize::AclResource;
+    use crate::rules::test_cluster::TestCluster;
     use crate::time_and_random::SystemClock;
+    use kafka_protocol::messages::broker_registration_request::Listener;
 
     #[test]
     fn heartbeat_metrics_track_only_registered_brokers() {
@@ -190,5 +238,39 @@ mod tests {
         image.apply_records(image.end_offset(), 1, 0, &[unregister.into()], &[]).unwrap();
         loop_metrics.record_heartbeats(&heartbeats[1..], &image);
         assert_eq!(tracked_ids(), [2]);
+    }
+
+    #[test]
+    fn duplicate_registration_is_reported_with_both_addresses_unless_it_is_denied() {
+        let image = TestCluster::new().with_brokers(1).image;
+        let reported = |refusal| {
+            let loop_metrics = ControllerMetrics::new(Arc::default(), Arc::new(SystemClock::new()));
+            let request = BrokerRegistrationRequest::default()
+                .with_broker_id(BrokerId(1))
+                .with_listeners(vec![Listener::default().with_host("second".into()).with_port(7)]);
+            let mut queued_request = QueuedRequest {
+                request: crate::api::erase(request),
+                caller: Arc::new(Caller::internal()),
+                source: ChangeSource::Kafka(ApiKey::BrokerRegistration),
+                version: 4,
+                arrived: Ticks(0),
+                reply: Box::new(|_| {}),
+            };
+            loop_metrics.record_dequeue(&mut queued_request, Some(&image));
+            let response = queued_request.request.refuse(&refusal);
+            let times = RequestTimes { queue_us: 0, remote_us: 0 };
+            (queued_request.reply)(RequestResult {
+                result: Err((refusal, response)),
+                offset: 0,
+                times,
+            });
+            loop_metrics.metrics.refused_brokers(loop_metrics.clock.ticks().plus_ms(20_000))
+        };
+        assert_eq!(reported(AclResource::Cluster.refusal()), []);
+        let (_, reason) = reported(refusal::duplicate_broker_registration()).remove(0);
+        let first = &image.broker(BrokerId(1)).unwrap().end_points[0];
+        let expected =
+            format!("{}:{}. The refused one advertises second:7,", first.host, first.port);
+        assert!(reason.contains(&expected), "{reason}");
     }
 }

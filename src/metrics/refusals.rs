@@ -7,49 +7,91 @@ use crate::ids::{BrokerId, Offset};
 use crate::locks::lock;
 use crate::time_and_random::Ticks;
 
-/// Most denied brokers that are remembered. Beyond it, the oldest denial is forgotten.
-const DENIED_BROKERS_MAX: usize = 100;
+/// Most denials that are remembered. Beyond it the oldest is forgotten, but those of the users of brokers last.
+const DENIALS_MAX: usize = 100;
 /// A creation is reported if it is refused again after this time. Clients often ask while the last brokers still start, and
 /// an operator's mistake is not repeated.
 const TOPIC_REFUSED_MS_MIN: i64 = 5_000;
 /// A sender that has not tried again for longer than this has given up.
 pub(crate) const RETRY_PAUSE_MS_MAX: i64 = 60_000;
 
-/// The newest Fetch of a broker that the ACLs have denied.
-#[derive(Clone, Debug)]
-pub(crate) struct DeniedFetch {
+/// What the ACLs know of a client.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ClientIdentity {
     pub(crate) principal: Arc<str>,
     pub(crate) host: String,
+}
+
+impl ClientIdentity {
+    pub(crate) fn new(principal: &Arc<str>, host: &str) -> Self {
+        Self { principal: Arc::clone(principal), host: host.to_owned() }
+    }
+}
+
+/// The newest Fetch or registration of a client that the ACLs have denied.
+#[derive(Clone, Debug)]
+pub(crate) struct DeniedRequest {
     pub(crate) denied_at: Ticks,
     /// The end of the log at that time.
     pub(crate) end_offset: Offset,
 }
 
-/// The brokers whose Fetch this node has denied.
+/// The clients that have used the ids of brokers.
 #[derive(Debug, Default)]
-pub(crate) struct DeniedBrokers(Mutex<BTreeMap<BrokerId, DeniedFetch>>);
+pub(crate) struct BrokerLogins {
+    /// The sender of the newest accepted registration or heartbeat, for each registered broker at most.
+    accepted: Mutex<BTreeMap<BrokerId, ClientIdentity>>,
+    denied: Mutex<BTreeMap<(BrokerId, ClientIdentity), DeniedRequest>>,
+}
 
-impl DeniedBrokers {
-    pub(crate) fn note(&self, broker: BrokerId, fetch: DeniedFetch) {
-        let mut brokers = lock(&self.0);
-        brokers.insert(broker, fetch);
-        if brokers.len() > DENIED_BROKERS_MAX
-            && let Some((&oldest, _)) = brokers.iter().min_by_key(|(_, fetch)| fetch.denied_at)
-        {
-            brokers.remove(&oldest);
+impl BrokerLogins {
+    pub(crate) fn note_accepted(&self, broker: BrokerId, client: ClientIdentity) {
+        lock(&self.accepted).insert(broker, client);
+    }
+
+    pub(crate) fn remove_unregistered(&self, is_registered: impl Fn(BrokerId) -> bool) {
+        lock(&self.accepted).retain(|broker, _| is_registered(*broker));
+    }
+
+    /// The client that has acted as this broker.
+    pub(crate) fn accepted_client(&self, broker: BrokerId) -> Option<ClientIdentity> {
+        lock(&self.accepted).get(&broker).cloned()
+    }
+
+    /// Whether this principal has acted as a broker.
+    pub(crate) fn is_broker_principal(&self, principal: &str) -> bool {
+        lock(&self.accepted).values().any(|client| &*client.principal == principal)
+    }
+
+    pub(crate) fn note_denied(
+        &self,
+        broker: BrokerId,
+        client: ClientIdentity,
+        request: DeniedRequest,
+    ) {
+        let mut denials = lock(&self.denied);
+        denials.insert((broker, client), request);
+        if denials.len() > DENIALS_MAX {
+            let accepted = lock(&self.accepted);
+            let oldest = denials.iter().min_by_key(|((broker, client), request)| {
+                let is_broker =
+                    accepted.get(broker).is_some_and(|it| it.principal == client.principal);
+                (is_broker, request.denied_at)
+            });
+            if let Some(oldest) = oldest.map(|(key, _)| key.clone()) {
+                denials.remove(&oldest);
+            }
         }
     }
 
-    /// The explanation of each denial. One that has none any more is forgotten.
-    pub(crate) fn explain(
+    /// The denials that still apply. The others are forgotten.
+    pub(crate) fn current_denials(
         &self,
-        explain: impl Fn(BrokerId, &DeniedFetch) -> Option<String>,
-    ) -> Vec<(i32, String)> {
-        let mut explanations = Vec::new();
-        lock(&self.0).retain(|broker, fetch| {
-            explain(*broker, fetch).map(|text| explanations.push((broker.0, text))).is_some()
-        });
-        explanations
+        applies: impl Fn(BrokerId, &ClientIdentity, &DeniedRequest) -> bool,
+    ) -> Vec<(BrokerId, ClientIdentity)> {
+        let mut denials = lock(&self.denied);
+        denials.retain(|(broker, client), request| applies(*broker, client, request));
+        denials.keys().cloned().collect()
     }
 }
 
@@ -113,13 +155,18 @@ mod tests {
     }
 
     #[test]
-    fn oldest_denial_makes_room_for_a_new_one() {
-        let brokers = DeniedBrokers::default();
-        for id in 0..=DENIED_BROKERS_MAX as i32 {
-            let (principal, host, denied_at) = ("User:b".into(), String::new(), Ticks(id.into()));
-            brokers.note(BrokerId(id), DeniedFetch { principal, host, denied_at, end_offset: 0 });
+    fn denials_of_other_users_do_not_displace_that_of_a_broker() {
+        let logins = BrokerLogins::default();
+        let [broker, guest] =
+            ["User:broker", "User:guest"].map(|it| ClientIdentity::new(&it.into(), ""));
+        let at = |time: i32| DeniedRequest { denied_at: Ticks(time.into()), end_offset: 0 };
+        logins.note_accepted(BrokerId(1), broker.clone());
+        logins.note_denied(BrokerId(1), broker.clone(), at(0));
+        for id in 1..=DENIALS_MAX as i32 {
+            logins.note_denied(BrokerId(id), guest.clone(), at(id));
         }
-        let explained = brokers.explain(|_, _| Some(String::new()));
-        assert_eq!((explained.len(), explained[0].0), (DENIED_BROKERS_MAX, 1));
+        let denials = logins.current_denials(|_, _, _| true);
+        assert_eq!(denials.len(), DENIALS_MAX);
+        assert_eq!(denials[..2], [(BrokerId(1), broker), (BrokerId(2), guest)]);
     }
 }

@@ -47,7 +47,6 @@ use partition_problems::failed_dirs_hint;
 use problem_kinds::KINDS;
 pub use problem_kinds::known_problems;
 pub(crate) use recent_events::{PartitionIds, RecentEvents};
-pub(crate) use refusals::explain_denied_brokers;
 
 /// Most objects that a problem names.
 pub const NAMED_MAX: usize = 10;
@@ -233,6 +232,30 @@ impl ClusterHealth {
             if self.problems.iter().all(|existing_problem| existing_problem.name != problem.name) {
                 self.problems.push(problem);
             }
+        }
+    }
+
+    /// Removes what this caller could not get from Kafka: names of topics, and values of settings, which these notes have too.
+    pub(crate) fn hide_from(&mut self, caller: &ReadContext<'_>, notes: &mut Vec<String>) {
+        self.hide_topics(caller);
+        let problem = self.problems.iter_mut().find(|it| it.name == "ineffective_settings");
+        let authorizer = RequestAuthorizer::of(caller, ApiKey::DescribeConfigs);
+        if problem.is_none() && notes.is_empty()
+            || authorizer.may_also(AclOperation::DescribeConfigs, AclResource::Cluster)
+        {
+            return;
+        }
+        let remedy =
+            "The details need DescribeConfigs on the cluster, or `yakt doctor` on the controller.";
+        if let Some(problem) = problem {
+            problem.hint = format!(
+                "A stored setting is less safe than the controller's file, or the file of yakt.moves.client.config cannot be \
+                 used. {remedy}"
+            )
+            .into();
+        }
+        if !notes.is_empty() {
+            *notes = vec![format!("A setting of a controller has no effect. {remedy}")];
         }
     }
 

@@ -19,7 +19,7 @@ use crate::controller::read_context::view;
 use crate::feed::{PublishedState, fetch};
 use crate::ids::ApiKey;
 use crate::metrics::CloseReason;
-use crate::metrics::refusals::DeniedFetch;
+use crate::metrics::refusals::{ClientIdentity, DeniedRequest};
 use crate::refusal::Refusal;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 
@@ -163,12 +163,12 @@ fn note_denied_broker(context: &WireContext, state: &PublishedState, kafka_reque
         && let (broker, _) = fetch::replica(&request, kafka_request.version)
         && broker.0 >= 0
     {
-        let fetch = DeniedFetch {
-            principal: Arc::clone(&kafka_request.caller.principal),
-            host: kafka_request.caller.host.clone(),
+        let client =
+            ClientIdentity::new(&kafka_request.caller.principal, &kafka_request.caller.host);
+        let fetch = DeniedRequest {
             denied_at: context.clock.ticks(),
             end_offset: state.image.end_offset(),
         };
-        context.metrics.denied_brokers.note(broker, fetch);
+        context.metrics.broker_logins.note_denied(broker, client, fetch);
     }
 }

@@ -46,7 +46,7 @@ fn start_controller(directory: &Path) -> (Node, String) {
          sasl.enabled.mechanisms=PLAIN\n\
          listener.name.admin.plain.sasl.jaas.config={}{passwords};\n\
          authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
-         super.users=User:ANONYMOUS",
+         super.users=User:ANONYMOUS\nlog.retention.hours=168\nunclean.leader.election.enable=false",
         login_properties("controller")
     );
     let node = start_standalone(directory, "info", &keys);
@@ -133,6 +133,29 @@ fn variable_names_the_login_unless_the_option_does() {
     }
     assert!(status("guest", &[]).contains("this user is not authorized"));
     assert!(status("", &[]).contains("authentication (--command-config)"));
+}
+
+#[test]
+fn status_shows_values_of_settings_only_to_users_who_may_describe_them() {
+    let directory = tempfile::tempdir().unwrap();
+    let (node, address) = start_controller(directory.path());
+    for (key, value) in [("log.retention.ms", "-1"), ("unclean.leader.election.enable", "true")] {
+        node.send_request(&requests::set_config_request(requests::BROKER, "", key, value), 1);
+        node.wait_for_log(&format!("{key}={value} is stored"));
+    }
+    for (user, may_describe) in [("viewer", false), ("operator", true)] {
+        let status = |address: &str| {
+            let args = ["status", address, "--command-config", user];
+            let output = yakt_command(directory.path(), &args).output().unwrap();
+            assert_eq!(output.status.code(), Some(2), "{output:?}");
+            String::from_utf8(output.stdout).unwrap()
+        };
+        let text = status(&address);
+        let shown = ["hours=168", "ms=-1", "enable=true"].map(|value| text.contains(value));
+        assert_eq!(shown, [may_describe; 3], "{text}");
+        let text = status(&format!("http://{}", node.banner_value("HTTP")));
+        assert_eq!(text.contains("enable=true"), may_describe, "{text}");
+    }
 }
 
 #[test]

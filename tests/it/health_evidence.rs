@@ -1,13 +1,20 @@
 //! A cluster is healthy only with evidence, and the remedies of its problems work.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
+use kafka_protocol::messages::assign_replicas_to_dirs_request::{
+    DirectoryData, PartitionData, TopicData,
+};
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::fetch_request::ReplicaState;
-use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerId, DeleteAclsRequest, FetchRequest};
+use kafka_protocol::messages::{
+    AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerId, DeleteAclsRequest, FetchRequest,
+};
 use serde_json::{Value, json};
-use testkit::node::{CLUSTER, Node, three_voter_configs};
+use testkit::node::{CLUSTER, Node, encode_request, three_voter_configs};
 use testkit::ports;
 use yakt::ids::Uuid;
 
@@ -111,6 +118,7 @@ fn broker_that_a_follower_denies_is_reported_with_the_acl_until_that_is_removed(
     nodes.iter().for_each(Node::wait_until_ready);
     let leader = nodes[0].get_json("/v1/quorum")["leader"].as_u64().unwrap();
     nodes.swap(0, leader as usize - 1);
+    nodes[0].send_request(&requests::broker_registration(7, CLUSTER, Uuid::from_u128(1)), 4);
     let (cluster, all, cluster_action, deny, allow) = ((4, "kafka-cluster"), 2, 9, 2, 3);
     for (operation, permission) in [(all, allow), (cluster_action, deny)] {
         let request = requests::create_acl_request(cluster, "User:*", operation, permission);
@@ -119,7 +127,8 @@ fn broker_that_a_follower_denies_is_reported_with_the_acl_until_that_is_removed(
     nodes[1].wait_until_ready();
     let fetch = FetchRequest::default()
         .with_replica_state(ReplicaState::default().with_replica_id(BrokerId(7)));
-    assert_eq!(nodes[1].send_request(&fetch, 17).error_code, 31);
+    // A listener without authentication sends no error once a broker is registered.
+    nodes[1].assert_closes_on(&encode_request(&fetch, 17));
     let expected = format!(
         "Broker 7: The ACL \"Deny User:* CLUSTER_ACTION on cluster\" locks out its user User:ANONYMOUS. If it is a broker of \
          this cluster, run `kafka-acls.sh --bootstrap-controller {} --remove --force --deny-principal 'User:*' --deny-host '*' \
@@ -135,7 +144,100 @@ fn broker_that_a_follower_denies_is_reported_with_the_acl_until_that_is_removed(
         .with_operation(cluster_action)
         .with_permission_type(deny);
     nodes[0].send_request(&DeleteAclsRequest::default().with_filters(vec![filter]), 3);
-    nodes[0].wait_for_response_text("/v1/health", HEALTHY);
+    // The broker is still fenced.
+    nodes[0].wait_for_response_text("/v1/health", r#""status":"warning""#);
+}
+
+#[test]
+fn restarted_controller_prints_a_grant_only_for_the_user_of_a_broker() {
+    let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+                      super.users=User:admin\nallow.everyone.if.no.acl.found=true\n";
+    let describe = requests::create_acl_request((4, "kafka-cluster"), "User:*", 8, requests::ALLOW);
+    let fetch = FetchRequest::default()
+        .with_replica_state(ReplicaState::default().with_replica_id(BrokerId(7)));
+    for has_registered in [false, true] {
+        let root = temp_directory();
+        let node = start_standalone(root.path(), "info", authorizer);
+        if has_registered {
+            node.send_request(&requests::broker_registration(7, CLUSTER, Uuid::from_u128(1)), 4);
+        }
+        assert_eq!(node.send_request(&describe, 3).results[0].error_code, 0);
+        node.stop();
+        let node = start_standalone(root.path(), "info", authorizer);
+        if has_registered {
+            node.assert_closes_on(&encode_request(&fetch, 17));
+            node.wait_for_response_text("/v1/health", "--add --allow-principal User:ANONYMOUS");
+        } else {
+            assert_eq!(node.send_request(&fetch, 17).error_code, 31);
+            let (code, text) = status(node.kafka_address());
+            assert!(code == Some(0) && !text.contains("kafka-acls"), "{text}");
+            assert!(text.contains("A client at 127.0.0.1 claims the id of broker 7"), "{text}");
+        }
+    }
+}
+
+#[test]
+fn refused_process_does_not_take_the_replicas_of_the_registered_one_offline() {
+    let root = temp_directory();
+    let node = start_standalone(root.path(), "info", LONG_SESSIONS);
+    let heartbeat = start_broker(&node);
+    let topic = node.send_request(&requests::create_topic_request("t", 1, 1), 7).topics[0].topic_id;
+    let directory = Uuid::from_u128(7_777);
+    let topic =
+        TopicData::default().with_topic_id(topic).with_partitions(vec![PartitionData::default()]);
+    let assignment = AssignReplicasToDirsRequest::default()
+        .with_broker_id(BrokerId(1))
+        .with_broker_epoch(heartbeat.broker_epoch)
+        .with_directories(vec![
+            DirectoryData::default().with_id(directory).with_topics(vec![topic]),
+        ]);
+    let assign = |node: &Node| {
+        let code = node.send_request(&assignment, 0).error_code;
+        (code, node.get_json("/v1/topics/t")["partitions"][0]["leader"].as_i64())
+    };
+    let duplicate = requests::broker_registration(1, CLUSTER, Uuid::from_u128(2));
+    assert_eq!(node.send_request(&duplicate.with_log_dirs(vec![directory]), 4).error_code, 101);
+    assert_eq!(assign(&node), (77, Some(1)));
+    node.kill();
+    let node = start_standalone(root.path(), "info", LONG_SESSIONS);
+    assert_eq!(assign(&node), (77, Some(1)));
+    node.send_request(&heartbeat.with_offline_log_dirs(vec![directory]), 1);
+    assert_eq!(assign(&node), (0, None), "the registered process reports a failure");
+}
+
+#[test]
+fn status_fails_if_only_its_request_for_the_health_fails() {
+    let root = temp_directory();
+    let node = start_standalone(root.path(), "info", "");
+    let responses = ["/v1/cluster", "/v1/quorum", "/v1/brokers"].map(|it| (it, node.http_get(it)));
+    let response = |code| format!("HTTP/1.1 {code} X\r\nContent-Length: 2\r\n\r\n{{}}");
+    for (health, code) in [
+        (node.http_get("/v1/health"), 0),
+        (response(503), 1),
+        (response(404), 1),
+        (response(200), 1),
+        (String::new(), 1),
+    ] {
+        let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = proxy.local_addr().unwrap();
+        let (actual_code, text) = std::thread::scope(|scope| {
+            scope.spawn(|| {
+                for mut stream in proxy.incoming().map_while(Result::ok) {
+                    let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+                    let head: String = lines.take_while(|line| !line.is_empty()).collect();
+                    if head == "stop" {
+                        break;
+                    }
+                    let known = responses.iter().find(|(path, _)| head.contains(path));
+                    stream.write_all(known.map_or(&health, |it| &it.1).as_bytes()).ok();
+                }
+            });
+            let result = status(&format!("http://{address}"));
+            TcpStream::connect(address).unwrap().write_all(b"stop").unwrap();
+            result
+        });
+        assert_eq!(actual_code, Some(code), "{health}: {text}");
+    }
 }
 
 #[test]

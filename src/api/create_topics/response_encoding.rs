@@ -18,12 +18,14 @@ use crate::rules::configs::created_topic_configs::{
 pub(super) struct SharedDefaultsResponse {
     pub(super) response: CreateTopicsResponse,
     pub(super) default_configs: Option<Arc<TopicDefaults>>,
+    /// Whether a refused internal topic is a problem of the cluster.
+    pub(super) is_needed_by_cluster: bool,
 }
 
 impl SharedDefaultsResponse {
     /// The response with all lists of configurations.
     pub(super) fn into_response(self) -> CreateTopicsResponse {
-        let Self { mut response, default_configs: defaults } = self;
+        let Self { mut response, default_configs: defaults, .. } = self;
         for topic in response.topics.iter_mut() {
             if let Some(defaults) = &defaults
                 && topic.configs.is_none()
@@ -99,6 +101,7 @@ mod tests {
             ];
             let response = CreateTopicsResponse::default().with_throttle_time_ms(7);
             let shared_response = SharedDefaultsResponse {
+                is_needed_by_cluster: false,
                 response: response.with_topics(topics),
                 default_configs: Some(Arc::new(TopicDefaults::of(&ConfigLayers::default()))),
             };

@@ -1,9 +1,10 @@
 //! Reads the committed log for the events that the health of the cluster depends on.
 
-use crate::controller::{BackgroundTask, ChangeSource};
+use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::feed::PublishedState;
 use crate::feed::metadata_log::MetadataLog;
-use crate::ids::Offset;
+use crate::ids::{ApiKey, Offset};
+use crate::metrics::refusals::ClientIdentity;
 use crate::records::batch::Batch;
 use crate::rules::health::RecentEvents;
 
@@ -30,9 +31,9 @@ pub(super) fn read_events(
     });
     for batch in slices.flatten() {
         events.note_batch(&batch, [&before.image, &after.image], |offset| {
-            source_of_record(&after.log, offset).is_some_and(|source| {
+            origin_of_record(&after.log, offset).is_some_and(|origin| {
                 !matches!(
-                    source,
+                    origin.source,
                     ChangeSource::BackgroundTask(
                         BackgroundTask::SilentBroker
                             | BackgroundTask::CrashedBroker
@@ -45,12 +46,19 @@ pub(super) fn read_events(
     events.forget_outdated(&after.image);
 }
 
-fn source_of_record(log: &MetadataLog, offset: Offset) -> Option<ChangeSource> {
+/// The broker that has sent the registration at this offset, if the log still has it. It can block on the disk.
+pub(super) fn read_registrant(log: &MetadataLog, offset: Offset) -> Option<ClientIdentity> {
+    let origin = origin_of_record(log, offset)?;
+    (origin.source == ChangeSource::Kafka(ApiKey::BrokerRegistration))
+        .then(|| ClientIdentity::new(&origin.principal, &origin.host))
+}
+
+fn origin_of_record(log: &MetadataLog, offset: Offset) -> Option<RecordOrigin> {
     let batches = log.history()?.logged(offset, 0).ok()?;
-    let logged_batch = batches.first()?;
+    let logged_batch = batches.first().filter(|it| it.batch.base_offset() <= offset)?;
     let mut end_offset = logged_batch.batch.base_offset();
     logged_batch.origins.iter().find_map(|(count, origin)| {
         end_offset += i64::from(*count);
-        (offset < end_offset).then_some(origin.source)
+        (offset < end_offset).then(|| origin.clone())
     })
 }

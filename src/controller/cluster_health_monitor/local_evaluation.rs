@@ -26,14 +26,10 @@ impl HealthMonitor {
         let published_state = self.current_state();
         let ticks = self.clock.ticks();
         let quorum = &published_state.quorum;
-        let mut reports = vec![self.local_report()];
+        let reports = self.current_reports(&published_state);
         let mut state = lock(&self.state);
         let mut leading_ms = 0;
         if quorum.active {
-            let reported_conditions = state.node_conditions.values();
-            let valid_conditions = reported_conditions
-                .filter(|(received_at, _)| ticks.ms_since(*received_at) <= AGE_MS_MAX);
-            reports.extend(valid_conditions.map(|(_, report)| report.clone()));
             let observed_ms = lock(&self.metrics.observer).leading_ms(self.clock.now());
             leading_ms = state.leading_ms(quorum.epoch, ticks).max(observed_ms);
         }
@@ -41,8 +37,6 @@ impl HealthMonitor {
         let unreported_voters = state.note_unreported(unreported_voters, ticks);
         let events = Arc::clone(&state.events);
         drop(state);
-        reports.sort_by_key(|report| report.condition.node_id);
-        reports.dedup_by_key(|report| report.condition.node_id);
         let nodes: Vec<_> = reports.iter().map(|report| report.condition.clone()).collect();
         let mut replicas = quorum.replicas.as_ref().clone();
         replicas.extend(self.fetch_server.observer_rows(quorum.epoch));
@@ -67,6 +61,7 @@ impl HealthMonitor {
         };
         let mut health = health::evaluate_with_evidence(&cluster, &evidence);
         health.add_findings(&reports);
+        health.add_claims(&published_state.image, &reports);
         health.add_unreported_controllers(unreported_voters);
         let refused_topics = self.metrics.refused_topics.current(ticks);
         health.add_refused_topics(&published_state.image, refused_topics);
@@ -84,6 +79,27 @@ impl HealthMonitor {
         }
         health.require_leaders_view();
         self.with_policy_problems(health)
+    }
+
+    /// The report of this node, and on the leader the recent ones of the others, ordered by node id.
+    pub(super) fn current_reports(&self, published_state: &PublishedState) -> Vec<NodeReport> {
+        let now = self.clock.ticks();
+        let mut reports = vec![self.local_report()];
+        if published_state.quorum.active {
+            let state = lock(&self.state);
+            let recent =
+                state.node_conditions.values().filter(|it| now.ms_since(it.0) <= AGE_MS_MAX);
+            reports.extend(recent.map(|(_, report)| report.clone()));
+        }
+        reports.sort_by_key(|report| report.condition.node_id);
+        reports.dedup_by_key(|report| report.condition.node_id);
+        let caller = Caller::internal();
+        let view = view(published_state, &self.settings, &caller, 0);
+        let (logins, heartbeats) = (&self.metrics.broker_logins, self.metrics.heartbeats());
+        for report in &mut reports {
+            report.remove_denials_of_running_brokers(&view, logins, &heartbeats, now);
+        }
+        reports
     }
 
     /// The problems of the partitions of a large cluster, which can be one exchange old. A scan without problems is never reused,
@@ -157,16 +173,14 @@ impl HealthMonitor {
         let view = view(&published_state, &self.settings, &caller, 0);
         NodeReport {
             condition,
-            denied_brokers: health::explain_denied_brokers(
-                &view,
-                &self.metrics.denied_brokers,
-                self.clock.ticks(),
-            ),
+            denied_brokers: Vec::new(),
+            claimed_brokers: Vec::new(),
             findings: self.metrics.findings.all(),
             has_answered_fetch: false,
             searching_brokers: Vec::new(),
             version: Some(RELEASE_AND_COMMIT.to_owned()),
             foreign_brokers: foreign_brokers.into_iter().map(|(id, name)| (id.0, name)).collect(),
         }
+        .with_denials(&view, &self.metrics.broker_logins, self.clock.ticks())
     }
 }

@@ -80,6 +80,6 @@ pub(crate) async fn get_health(
 ) -> JsonReply<ClusterHealthJson> {
     let mut health = context.health.ask(&context.leader).await;
     let state = context.current_state();
-    health.hide_topics(&http_caller.read_context(&state, &context.settings));
+    health.hide_from(&http_caller.read_context(&state, &context.settings), &mut Vec::new());
     JsonReply::at_image_end(&state.image, ClusterHealthJson::from(health))
 }

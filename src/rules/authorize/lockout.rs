@@ -6,6 +6,12 @@ use crate::rules::acls::{ALL, ReadableAcl};
 use crate::text_escaping::{escape_line, quote_shell_argument};
 
 impl RequestAuthorizer<'_> {
+    /// Whether the caller has ClusterAction. Nothing is logged or counted.
+    pub(crate) fn may_act_as_broker(&self) -> bool {
+        self.allows_everything()
+            || self.find_rule(AclOperation::ClusterAction, AclResource::Cluster).is_allowed()
+    }
+
     /// Why the caller may not act as a broker, and the remedy at the controller with this address; `None` if it may. Nothing is
     /// logged or counted.
     pub(crate) fn explain_lockout(&self, controller: &str) -> Option<String> {

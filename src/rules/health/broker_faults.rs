@@ -15,11 +15,17 @@ use super::{ClusterCondition, is_observer};
 use crate::ids::{BrokerId, Millis};
 use crate::image::{BrokerRegistration, Image};
 use crate::rules::maintenance::broker_reliability::report_timeout_ms;
+use crate::settings::Settings;
 
 /// A fenced broker runs if a heartbeat or a Fetch has arrived within this time. Heartbeats are 2 s apart by default.
 pub(super) const CONTACT_AGE_MS_MAX: Millis = 5_000;
 /// A broker may send its heartbeats half a session apart, and a slow commit delays the next one by this much.
 const HEARTBEAT_DELAY_MS_MAX: Millis = 1_000;
+
+/// A broker that runs has sent a heartbeat within this time.
+pub(super) fn heartbeat_age_ms_max(settings: &Settings) -> Millis {
+    report_timeout_ms(settings) + HEARTBEAT_DELAY_MS_MAX
+}
 
 /// What a node knows of the brokers beside the image. Each part can be empty.
 #[derive(Default)]
@@ -141,7 +147,7 @@ fn unconfirmed_brokers(
     evidence: &BrokerEvidence,
 ) -> BTreeSet<BrokerId> {
     let view = &cluster.view;
-    let age_ms_max = report_timeout_ms(view.settings) + HEARTBEAT_DELAY_MS_MAX;
+    let age_ms_max = heartbeat_age_ms_max(view.settings);
     let is_recent = |time: Millis| cluster.now - time <= age_ms_max;
     let confirmed_brokers: BTreeSet<BrokerId> = if evidence.receives_heartbeats {
         let heartbeats = evidence.heartbeat_times.iter();

@@ -28,9 +28,12 @@ pub(crate) struct NodeReport {
     /// The brokers that fetch from it with the id of another cluster, with that id. They may never find the leader.
     #[serde(default)]
     pub(crate) foreign_brokers: Vec<(i32, String)>,
-    /// The brokers whose Fetch its ACLs deny, with the reason and the remedy. They exit before they find the leader.
+    /// The brokers that its ACLs lock out, with the reason and the remedy. They exit before they find the leader.
     #[serde(default)]
     pub(crate) denied_brokers: Vec<(i32, String)>,
+    /// The ids of brokers that other denied clients have used, each with a sentence that names the client.
+    #[serde(default)]
+    pub(crate) claimed_brokers: Vec<(i32, String)>,
     /// Its release and commit. Releases before 0.3.0 send none.
     #[serde(default)]
     pub(crate) version: Option<String>,
