@@ -2,6 +2,7 @@
 //! the cluster lacks of an earlier state.
 
 pub mod backup_directory;
+mod directory_owner;
 pub mod fetch_cluster_state;
 pub(super) mod deleted_topics;
 pub(super) mod remaining_replicas;

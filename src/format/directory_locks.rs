@@ -1,8 +1,8 @@
 //! Locks on directories.
 
-use std::fs::{File, TryLockError};
+use std::fs::{File, Permissions, TryLockError};
 use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::Path;
 
 use anyhow::{Context, bail};
@@ -11,7 +11,7 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 use crate::files::{create_directory, read_small_text};
 
 /// Name of the file whose lock shows that a process uses the directory, as in Kafka.
-const LOCK_FILE: &str = ".lock";
+pub(crate) const LOCK_FILE: &str = ".lock";
 
 /// A directory that only this process uses, until this is dropped.
 #[derive(Debug)]
@@ -27,23 +27,43 @@ impl LockedDirectory {
         let options =
             File::options().read(true).write(true).create(true).truncate(false).open(&path);
         let mut lock = options.with_context(|| format!("cannot open {}", path.display()))?;
-        match lock.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => bail!(
-                "{} is in use by process {}; this process ({}) cannot share it",
-                directory.display(),
-                read_holder_pid(&mut lock),
-                std::process::id()
-            ),
-            Err(TryLockError::Error(error)) => {
-                return Err(error).with_context(|| format!("cannot lock {}", path.display()));
-            }
-        }
+        lock_exclusively(&mut lock, directory)?;
         lock.set_len(0)
             .and_then(|()| lock.rewind())
             .and_then(|()| write!(lock, "{}", std::process::id()))
             .with_context(|| format!("cannot write {}", path.display()))?;
         Ok(Self { _lock: lock })
+    }
+
+    /// [`Self::take`] for a directory that several users write to. Each can read the lock file, which is enough to lock it.
+    pub(crate) fn take_as_any_user(directory: &Path) -> anyhow::Result<Self> {
+        let path = directory.join(LOCK_FILE);
+        if let Ok(file) = File::create_new(&path) {
+            // Some file systems have no permissions.
+            file.set_permissions(Permissions::from_mode(0o644)).ok();
+        }
+        let write_error = File::options().write(true).open(&path).err().map(|error| error.kind());
+        if write_error == Some(io::ErrorKind::PermissionDenied)
+            && let Ok(mut lock) = File::open(&path)
+        {
+            lock_exclusively(&mut lock, directory)?;
+            return Ok(Self { _lock: lock });
+        }
+        Self::take(directory)
+    }
+}
+
+fn lock_exclusively(lock: &mut File, directory: &Path) -> anyhow::Result<()> {
+    match lock.try_lock() {
+        Ok(()) => Ok(()),
+        Err(TryLockError::WouldBlock) => bail!(
+            "{} is in use by process {}; this process ({}) cannot share it",
+            directory.display(),
+            read_holder_pid(lock),
+            std::process::id()
+        ),
+        Err(TryLockError::Error(error)) => Err(error)
+            .with_context(|| format!("cannot lock {}", directory.join(LOCK_FILE).display())),
     }
 }
 

@@ -14,11 +14,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
+use super::directory_owner::{create_for_parent_owner, give_to_parent_owner};
 use super::fetch_cluster_state::ClusterState;
 use crate::feed::snapshot_file;
 use crate::feed::snapshot_file::{FileChecksum, SnapshotHeader, SnapshotId};
 use crate::files::{read_small_file, write_durably};
-use crate::format::directory_locks::LockedDirectory;
+use crate::format::directory_locks::{LOCK_FILE, LockedDirectory};
 use crate::format::meta_properties::compact;
 use crate::ids::{Epoch, Millis, Uuid, base64, parse_base64};
 use crate::image::Image;
@@ -191,10 +192,15 @@ impl BackupDirectory {
             directory.display(),
             other_names.join(", ")
         );
-        let _lock = LockedDirectory::take(directory)?;
+        create_for_parent_owner(directory)?;
+        let _lock = LockedDirectory::take_as_any_user(directory)?;
+        give_to_parent_owner(&directory.join(LOCK_FILE), &[]);
         for path in unfinished_dirs {
-            remove_directory(&path)?;
-            unusable.push(format!("removed {}, an interrupted backup", path.display()));
+            // It may belong to another user.
+            unusable.push(match remove_directory(&path) {
+                Ok(()) => format!("removed {}, an interrupted backup", path.display()),
+                Err(error) => format!("an interrupted backup remains: {error:#}"),
+            });
         }
         Ok(Self { directory: directory.to_owned(), backups, notes: unusable, _lock })
     }
@@ -217,8 +223,13 @@ impl BackupDirectory {
             .map(|previous_state| is_any_deleted(&previous_state.image, &state.image));
         let backup_path = |ms| self.directory.join(compact(ms));
         // Names sort by time, even if the clock was set back.
-        let timestamp =
+        let mut timestamp =
             self.backups.last().map_or(now, |newest_backup| now.max(newest_backup.taken + 1_000));
+        // The list lacks the backups that this user cannot read.
+        let is_taken = |path: PathBuf| path.exists() || append_suffix(&path, UNFINISHED).exists();
+        while is_taken(backup_path(timestamp)) {
+            timestamp += 1_000;
+        }
         let directory = backup_path(timestamp);
         let unfinished_dir = append_suffix(&directory, UNFINISHED);
         let write_result = write_backup(state, lacks_deleted, timestamp, &unfinished_dir);
@@ -229,6 +240,7 @@ impl BackupDirectory {
                 "{} differs from the cluster metadata after writing",
                 unfinished_dir.display()
             );
+            give_to_parent_owner(&unfinished_dir, &[MANIFEST, &backup.end.file_name()]);
             fs::rename(&unfinished_dir, &directory)
                 .and_then(|()| File::open(&self.directory)?.sync_all())
                 .with_context(|| format!("cannot create {}", directory.display()))?;
