@@ -61,7 +61,7 @@ mod update_features;
 mod testing;
 
 pub use api_versions::unsupported_api_versions;
-pub(crate) use create_topics::refused_internal_topics;
+pub(crate) use create_topics::{has_unplaced_topic, refused_internal_topics};
 pub(crate) use describe_topic_partitions::{COUNTS_TAG, decode_counts};
 pub use error_responses::RefusableRequest;
 pub use removed_versions::RemovedVersion;

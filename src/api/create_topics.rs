@@ -9,6 +9,7 @@
 mod refused_internal_topics;
 mod response_encoding;
 
+use std::any::Any;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -127,6 +128,18 @@ fn create_topics(
     };
     let decision = new_topics.quota.save_in(Decision::write(records, response));
     Ok(new_topics.policy_guard.save_unless_validate_only(request.validate_only, decision))
+}
+
+/// Whether this is a response to CreateTopics that refuses a topic because its replicas cannot be placed.
+pub(crate) fn has_unplaced_topic(response: &dyn AnyResponse) -> bool {
+    let codes = [
+        ResponseError::InvalidReplicationFactor.code(),
+        ResponseError::InvalidReplicaAssignment.code(),
+    ];
+    let response: &dyn Any = response;
+    let response = response.downcast_ref::<SharedDefaultsResponse>();
+    response
+        .is_some_and(|it| it.response.topics.iter().any(|topic| codes.contains(&topic.error_code)))
 }
 
 /// Refuses very large requests before any replicas are placed.

@@ -113,6 +113,8 @@ struct LeaderState {
     tasks_paused_until: Ticks,
     refusal_log: RefusalLog<BrokerId>,
     directory_owners: DirectoryOwners,
+    /// Until then, no further topic is logged that is refused because there is no broker.
+    no_broker_warning_at: Ticks,
     /// Requests for unclean elections that wait for the answers of brokers.
     requests_awaiting_logs: Vec<QueuedRequest>,
     /// When they are decided again.

@@ -87,6 +87,7 @@ impl QuorumController {
             tasks_paused_until: now.ticks,
             directory_owners: DirectoryOwners::default(),
             refusal_log: RefusalLog::default(),
+            no_broker_warning_at: now.ticks,
             requests_awaiting_logs: Vec::new(),
             retry_awaiting_at: now.ticks,
         });

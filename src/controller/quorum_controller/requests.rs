@@ -5,12 +5,15 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use super::deferred_responses::{DecisionResult, WaitingRequest};
 use super::multi_batch_operations::MultiBatchOperation;
 use super::{ActiveController, QueuedRequest};
+use crate::api::{AnyResponse, has_unplaced_topic};
 use crate::controller::{ChangeSource, RecordOrigin};
 use crate::records::NoOpRecord;
 use crate::refusal::{self, Refusal};
 use crate::rules::offline_partitions::logs_are_awaited;
 use crate::rules::{Decision, SoftStateChange};
 
+/// The shortest time between two warnings that no broker is registered.
+const NO_BROKER_WARNING_INTERVAL_MS: i64 = 60_000;
 /// Most requests that wait for the answers of brokers. Further ones fail with a retriable error.
 const AWAITING_REQUESTS_MAX: usize = 64;
 /// They are decided again after new answers, and otherwise after this time, which also applies their timeouts.
@@ -93,6 +96,7 @@ impl ActiveController<'_> {
             }
             Err(refusal) => self.defer_response(queued_request.into(), Err(refusal)),
             Ok(decision) => {
+                self.warn_if_topic_lacks_brokers(&*decision.response);
                 let origin = RecordOrigin {
                     principal: queued_request.caller.principal.clone(),
                     client_id: queued_request.caller.client_id.clone().unwrap_or_default(),
@@ -106,6 +110,22 @@ impl ActiveController<'_> {
                 let decision = decision.map(|response| Some((waiting_request, Ok(response))));
                 self.propose_decision(decision, origin);
             }
+        }
+    }
+
+    /// The client gets Kafka's message, which says that all brokers are fenced even if there is none.
+    fn warn_if_topic_lacks_brokers(&mut self, response: &dyn AnyResponse) {
+        if has_unplaced_topic(response)
+            && self.leader.ahead_image.brokers().next().is_none()
+            && self.leader.no_broker_warning_at <= self.now.ticks
+        {
+            self.leader.no_broker_warning_at =
+                self.now.ticks.plus_ms(NO_BROKER_WARNING_INTERVAL_MS);
+            tracing::warn!(
+                "a topic was refused, because no broker is registered. Start a Kafka broker (\"Connect brokers\" in \
+                 docs/install.md). To try YAKt without Kafka, register a broker with POST /register_broker, and give it \
+                 this controller's host and port (\"First steps\" in README.md)"
+            );
         }
     }
 
