@@ -79,7 +79,9 @@ enum Command {
     /// Start a node, from an Apache controller.properties file if one is named.
     #[command(after_long_help = run::config_keys_help())]
     Run(run::RunArgs),
-    /// Show whether quorum, brokers and partitions are healthy. Exit status: 0 healthy, 2 problems, 1 no response.
+    /// Show whether quorum, brokers and partitions are healthy.
+    ///
+    /// Exit status: 0 healthy, 2 problems, 1 no response.
     Status(status::StatusArgs),
     /// Check a configuration: directories, ports, host names, certificates, the other controllers and the access to the brokers.
     Doctor {
@@ -91,10 +93,11 @@ enum Command {
     /// Run it on the host of a controller, with its properties file. A part that is not available is left out with a
     /// warning, so the command also works while the node is down. The file has no logs.
     Report(report::ReportArgs),
-    /// Show whether brokers or controllers can be stopped now. Exit status: 0 yes, 2 no, 1 no answer.
+    /// Show whether brokers or controllers can be stopped now.
     ///
     /// They cannot if a partition would be offline or below min.insync.replicas, or if the quorum would lose its majority.
-    /// What the stop of any single node causes, as for a partition with one replica, is only a warning.
+    /// A partition with one replica only causes a warning, as does anything else that tolerates no stop at all.
+    /// Exit status: 0 yes, 2 no, 1 no answer.
     CanStop(maintenance::CanStopArgs),
     /// Move leadership off brokers without moving data, and keep it off until --cancel.
     ///
@@ -106,7 +109,9 @@ enum Command {
     /// Run it on the host of the new controller, with its properties file. With --yes, it waits up to a minute until the
     /// controller has caught up.
     AddController(voters::AddControllerArgs),
-    /// Remove a controller from the voters. Exit status: 0 done, 2 too few of the others run, 1 error.
+    /// Remove a controller from the voters.
+    ///
+    /// Exit status: 0 done, 2 too few of the others run, 1 error.
     RemoveController(voters::RemoveControllerArgs),
     /// Show the candidates of partitions without a leader, and elect the best one. That can lose records.
     ///
@@ -143,7 +148,9 @@ enum Command {
     Tail(tail::TailArgs),
     /// Print the metadata state or log as JSON, one record per line, without secrets.
     Dump(dump::DumpArgs),
-    /// Show the differences between two metadata states. Exit status: 0 none, 1 some, 2 error.
+    /// Show the differences between two metadata states.
+    ///
+    /// Exit status: 0 none, 1 some, 2 error.
     Diff(diff::DiffArgs),
     /// Print a Grafana dashboard for /metrics, or Prometheus' alerting rules or scrape configuration.
     Grafana(grafana::GrafanaArgs),
@@ -202,7 +209,7 @@ enum Command {
     Restore(restore::RestoreArgs),
     /// Export the metadata of a stopped node in Kafka's file formats.
     Export(export::ExportArgs),
-    /// List the replicas a diverged broker would lose, and allow it to register.
+    /// For a broker that is ahead of the controllers: list the replicas that it would lose, and allow it to register.
     ///
     /// For a broker whose registration is blocked because its metadata log is ahead of the controllers: they lost
     /// their disks, or were restored from a copy. Stop the broker, and run this on its host. If it would lose
@@ -213,7 +220,7 @@ enum Command {
     /// Brokers rename the directories of partitions that the metadata does not assign to them to ...-stray, and
     /// those of deleted topics to ...-delete. A deleted topic is restored with the records in them.
     Strays(strays::StraysArgs),
-    /// Start a single controller although acknowledged log entries are missing.
+    /// For a single controller: let it start although acknowledged log entries are missing.
     ///
     /// For a node that refuses to start because its log lacks entries that it had acknowledged, or its last vote;
     /// and for one whose directory was restored from a copy, before it is started. The missing entries are lost

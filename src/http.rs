@@ -83,7 +83,7 @@ fn all_routes() -> Vec<Route> {
             .with_response_type::<legacy::endpoints::NodeInfo>(),
         Route::post("/register_broker", Cluster(ApiKey::BrokerRegistration, ClusterAction), post(legacy::endpoints::register_broker))
             .with_alias("/register")
-            .with_description("Registers a broker that has no session.")
+            .with_description("Registers a broker that has no session. Kafka clients connect to its host and port, so give it those of a controller unless it listens itself.")
             .with_body_example(legacy::endpoints::REGISTER_BROKER)
             .with_required_names(&["name", "fields.brokerId"])
             .with_response_type::<legacy::endpoints::Registered>(),

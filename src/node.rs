@@ -8,6 +8,7 @@
 //! data.
 
 mod broker_files;
+pub(crate) mod broker_listener_check;
 mod broker_sizes;
 mod replica_log_client;
 mod replica_log_queries;
@@ -21,6 +22,7 @@ mod voter_addresses;
 mod wait_for_broker_shutdown;
 mod quorum_adapters;
 mod controller_registration;
+pub(crate) mod state_log;
 mod systemd;
 mod jwks_refresh;
 mod redirect_after_migration;
@@ -88,7 +90,10 @@ pub async fn run(
     let hangup = hangup.context("cannot listen for SIGHUP")?;
     let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
+    let quit = state_log::listen_for_sigquit()?;
     let node = RunningNode::start(settings, opened_directory).await?;
+    let quit_task = state_log::log_state_at_signals(quit, node.state_receiver.clone());
+    node.quorum.fault().spawn_vital("the SIGQUIT task", quit_task);
     let quorum = node.state_receiver.borrow().quorum.clone();
     on_started(&StartedNode {
         settings: &node.settings,
@@ -374,6 +379,11 @@ fn start_background_tasks(
             Arc::clone(metrics),
         );
         quorum.fault().spawn_vital("the check for old controllers", old_controller_check);
+        let file_check = broker_listener_check::log_mismatched_brokers(
+            state_receiver.clone(),
+            Arc::clone(settings),
+        );
+        quorum.fault().spawn_vital("the check of the brokers' listener names", file_check);
     }
     let certificate_check = certificate_reload::watch_certificates(
         security.clone(),

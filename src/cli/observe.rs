@@ -19,8 +19,8 @@ use crate::admin::inspect::observe::{
 use crate::client::kafka_client::BootstrapControllers;
 use crate::client::read_kubernetes_secrets;
 use crate::describe::many;
-use crate::node::StartedNode;
 use crate::node::observer::start_observer_http;
+use crate::node::{StartedNode, state_log};
 use crate::settings::Settings;
 use crate::settings::suggestions::KafkaKeys;
 
@@ -47,6 +47,7 @@ pub(super) fn run_observe(args: &ObserveArgs, log: &StderrLog) -> Result<()> {
     let controllers = args.cluster.bootstrap_controllers()?;
     let settings = observer_settings(args)?;
     let runtime = worker_threads::start_node_workers()?;
+    state_log::survive_sigquit(&runtime)?;
     drop(start_logging(&settings, log.clone()));
     // The log holds credentials.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
@@ -101,6 +102,10 @@ async fn observe(
     let publisher = follower.publisher().clone();
     let (published, clock, metrics) =
         (publisher.subscribe(), publisher.clock(), publisher.metrics());
+    tokio::spawn(state_log::log_state_at_signals(
+        state_log::listen_for_sigquit()?,
+        published.clone(),
+    ));
     let http = start_observer_http(published, Arc::clone(&settings), clock, metrics).await?;
     let age_watcher = publisher.clone();
     tokio::spawn(async move { age_watcher.watch_age().await });

@@ -18,6 +18,7 @@ use crate::admin::recovery::stopped_node;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::Millis;
 use crate::node::{ProcessHooks, ServiceManager, StartedNode};
+use crate::quorum::Quorum;
 use crate::settings::image_variables::{BITNAMI_CLUSTER_IDS, BITNAMI_PREFIX};
 use crate::settings::security_keys::SECURITY_KEYS;
 use crate::settings::{Settings, describe_controller, supported_keys};
@@ -88,6 +89,7 @@ pub(super) fn run_node(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
     let mut settings = load_settings(file, &args.overrides)?;
     // Before the directory is formatted, so that an invalid number of workers changes nothing.
     let runtime = worker_threads::start_node_workers()?;
+    node::state_log::survive_sigquit(&runtime)?;
     let change_filter = start_logging(&settings, log.clone());
     let cluster_id = cluster_id(args, file, &settings)?;
     let cluster_id = cluster_id.as_deref();
@@ -116,17 +118,29 @@ pub(super) fn run_node(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
         manager: ServiceManager::of_environment(|name| std::env::var(name).ok()),
         reload: is_service.then_some(&reload),
     };
+    let is_new_cluster = may_begin_cluster(&settings, &opened_directory);
     let has_defaults = file.is_none() && args.mounted.is_none();
     run_and_shut_down(
         runtime,
         node::run(settings, opened_directory, process_hooks, |started_node| {
-            print_banner(started_node, has_defaults)
+            print_banner(started_node, has_defaults, is_new_cluster)
         }),
     )
 }
 
+/// Whether this start can be the first of a cluster: the node has no log, and was not formatted to join a quorum.
+fn may_begin_cluster(settings: &Settings, directory: &format::OpenedDirectory) -> bool {
+    let is_formatted_now = !directory.lines.is_empty();
+    let is_initial_voter = if settings.controller_quorum_voters.is_empty() {
+        !directory.voters.is_empty()
+    } else {
+        is_formatted_now || settings.is_formatted_by_administrator
+    };
+    is_initial_voter && !Quorum::has_log(&settings.metadata_log_dir)
+}
+
 /// Prints the banner. A node without a properties file first prepares the configuration of a broker.
-fn print_banner(started_node: &StartedNode<'_>, has_defaults: bool) {
+fn print_banner(started_node: &StartedNode<'_>, has_defaults: bool, is_new_cluster: bool) {
     let mut broker = None;
     if has_defaults
         && started_node.voters.len() <= 1
@@ -142,7 +156,7 @@ fn print_banner(started_node: &StartedNode<'_>, has_defaults: bool) {
             Err(error) => tracing::warn!("no broker configuration was written: {error:#}"),
         }
     }
-    print_or_warn(&format_banner(started_node, broker.as_ref()));
+    print_or_warn(&format_banner(started_node, broker.as_ref(), is_new_cluster));
 }
 
 /// Formats the directories with the options that Apache's container image takes for that. Without options,

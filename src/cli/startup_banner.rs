@@ -8,10 +8,12 @@ use crate::node::StartedNode;
 use crate::settings::listeners::join;
 use crate::text_escaping::quote_shell_argument;
 
-/// The addresses of the node, its cluster, and the commands for a first broker.
+/// The addresses of the node, its cluster, and what brokers need. In an outage, advice to format a broker would be
+/// dangerous, so only a new cluster gets it.
 pub(super) fn format_banner(
     started_node: &StartedNode<'_>,
     broker: Option<&LocalBroker>,
+    is_new_cluster: bool,
 ) -> String {
     let list = |addresses: &[SocketAddr]| {
         let texts: Vec<String> = addresses.iter().map(SocketAddr::to_string).collect();
@@ -26,6 +28,7 @@ pub(super) fn format_banner(
         format!("controller.quorum.bootstrap.servers={}", bootstrap_servers(started_node));
     let commands = match broker {
         Some(broker) => local_broker_commands(broker, &cluster, &servers),
+        None if !is_new_cluster => format!("Brokers find the controllers with {servers}."),
         None => format!(
             "A first broker needs {servers} in its broker.properties \
              (see \"Connect brokers\" in docs/install.md). Format it once:\n\
@@ -159,7 +162,11 @@ mod tests {
     fn test_banner(settings: &Settings, http: &str, broker: Option<&LocalBroker>) -> String {
         let kafka = ["127.0.0.1:9093".parse().unwrap()];
         let http = [http.parse().unwrap()];
-        format_banner(&StartedNode { settings, kafka: &kafka, http: &http, voters: &[] }, broker)
+        format_banner(
+            &StartedNode { settings, kafka: &kafka, http: &http, voters: &[] },
+            broker,
+            true,
+        )
     }
 
     #[test]

@@ -14,6 +14,7 @@ use crate::admin::migration::log_copy_writer::LogCopyWriter;
 use crate::admin::migration::log_follower::LogFollower;
 use crate::features;
 use crate::input_grammar::parse_addresses;
+use crate::node::broker_listener_check::{check_before_take_over, describe_requirement};
 use crate::rules::{kafka_3_9, policy};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
@@ -33,7 +34,7 @@ pub(super) struct TakeOverArgs {
     /// then.
     #[arg(long, value_name = "HOST:PORT,...", conflicts_with = "from")]
     follow: Option<String>,
-    /// Only print what was found and what prevents the migration; all controllers may run.
+    /// Only print what was found, what prevents the migration, and which brokers would not start again; all controllers may run.
     #[arg(long)]
     check: bool,
 }
@@ -57,6 +58,7 @@ async fn migrate_from_directories(
     let copies = KafkaQuorumCopies::read(from)?;
     let findings = check_and_print_findings(&copies, &settings, &[])?;
     if check {
+        print_broker_warnings(&copies, &settings).await?;
         return print_line(match findings.running.as_slice() {
             [] => "No obstacles found.",
             _ => "No obstacles found; stop all controllers before the migration.",
@@ -82,10 +84,13 @@ async fn migrate_from_running_quorum(
     let mut follower = LogFollower::begin(&security, &servers, writer, &print_progress).await?;
     let warnings = follower.check_voters().await?;
     follower.catch_up().await?;
-    check_and_print_findings(&read_complete_copy(&directory, &follower)?, &settings, &warnings)?;
+    let copies = read_complete_copy(&directory, &follower)?;
+    check_and_print_findings(&copies, &settings, &warnings)?;
     if check {
+        print_broker_warnings(&copies, &settings).await?;
         return print_line("No obstacles found.");
     }
+    drop(copies);
     follower.follow_until_stopped().await?;
     finish_migration(settings, &read_complete_copy(&directory, &follower)?).await
 }
@@ -113,7 +118,17 @@ fn check_and_print_findings(
     }
     ensure!(findings.obstacles.is_empty(), "{}", findings.obstacles.join("; "));
     migration::check_migration_target(settings, &copies.best().owner.cluster_id)?;
+    print_line(&format!("After the migration, {}.", describe_requirement(settings)))?;
     Ok(findings)
+}
+
+/// Only `--check` asks the brokers, because a silent one would prolong the time without a controller.
+async fn print_broker_warnings(
+    copies: &KafkaQuorumCopies,
+    settings: &Settings,
+) -> anyhow::Result<()> {
+    let warnings = check_before_take_over(settings, &copies.image, &copies.voters()).await;
+    warnings.iter().try_for_each(|warning| print_line(&format!("Warning: {warning}.")))
 }
 
 async fn finish_migration(settings: Settings, copies: &KafkaQuorumCopies) -> anyhow::Result<()> {

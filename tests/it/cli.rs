@@ -8,8 +8,10 @@ use testkit::node::Node;
 use testkit::process::Signal;
 
 use crate::binary::{
-    assert_refused, start_node, successful_stdout, temp_directory, write_properties, yakt_command,
+    assert_refused, start_node, start_standalone, successful_stdout, temp_directory,
+    write_properties, yakt_command,
 };
+use crate::requests::create_topic_request;
 
 #[test]
 fn first_start_writes_local_broker_properties() {
@@ -57,6 +59,11 @@ fn node_starts_prints_addresses_and_stops() {
     let restarted_node =
         start_node(directory.path(), &["run", "node.properties", "--cluster-id", &cluster]);
     assert!(restarted_node.banner[0].contains(&cluster), "{:?}", restarted_node.banner);
+    assert!(
+        !restarted_node.banner.concat().contains("kafka-storage"),
+        "{:?}",
+        restarted_node.banner
+    );
     assert_eq!(restarted_node.stop_with_signal(Signal::INT), Some(0));
     assert_refused(
         directory.path(),
@@ -68,6 +75,37 @@ fn node_starts_prints_addresses_and_stops() {
         &["run", "node.properties", "--override", "node.id=2"],
         "data belongs to node 1, but node.id is 2",
     );
+}
+
+#[test]
+fn node_that_joins_a_quorum_does_not_advise_to_format_a_broker() {
+    let ([with_voters, ..], [_, other_address, _]) = testkit::node::three_voter_configs();
+    for config in [with_voters, format!("controller.quorum.bootstrap.servers={other_address}")] {
+        let directory = temp_directory();
+        write_properties(directory.path(), &config);
+        let format = ["format", "-t", "c", "-c", "node.properties", "--no-initial-controllers"];
+        successful_stdout(yakt_command(directory.path(), &format).output().unwrap());
+        let node = start_node(directory.path(), &["run", "node.properties"]);
+        assert!(!node.banner.concat().contains("kafka-storage"), "{:?}", node.banner);
+    }
+}
+
+#[test]
+fn topic_without_any_broker_logs_the_remedy_once() {
+    let refusal_count = |has_fenced_broker: bool| {
+        let directory = temp_directory();
+        let node = start_standalone(directory.path(), "warn", "");
+        if has_fenced_broker {
+            let body = r#"{"name":"RegisterBrokerRecord","fields":{"brokerId":1,"brokerStatus":"FENCED"}}"#;
+            node.http_request("POST", "/register_broker", body);
+        }
+        for name in ["a", "b"] {
+            let response = node.send_request(&create_topic_request(name, 1, 1), 7);
+            assert_ne!(response.topics[0].error_code, 0);
+        }
+        node.stop().matches("because no broker is registered. Start a Kafka broker").count()
+    };
+    assert_eq!((refusal_count(false), refusal_count(true)), (1, 0));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Black-box tests of the HTTP API, with real sockets, the real controller, and a vector in place of the quorum.
 
-mod broker_configs;
+pub(crate) mod broker_configs;
 mod client;
 mod deltas;
 mod follower;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use testkit::http::{Watcher, http_get, send_request};
-use testkit::process::Process;
+use testkit::process::{Process, Signal};
 use yakt::ids::{BrokerId, Secret, Uuid};
 use yakt::records::batch::Batch;
 use yakt::records::{
@@ -225,7 +225,9 @@ async fn observer_shows_only_committed_records_and_sends_only_reads() {
     quorum.state().delete_log();
     quorum.commit(&[config(4, "2", "ssl.key.password", PASSWORD)]);
     quorum.state().append(&topic("never-committed"));
-    let observer = setup.start_observer(&[]).await;
+    let mut observer = setup.start_observer(&[]).await;
+    observer.send_signal(Signal::QUIT).unwrap();
+    wait_for_output(&mut observer, "role observer, leader 3001").await;
     let output = observer.read_log().unwrap();
     assert!(output.contains(&format!("Console  http://{}/\n", setup.http)), "{output}");
     assert!(

@@ -40,7 +40,7 @@ use crate::sockets;
 const CONTROLLER_SEARCH_TOPICS_MAX: usize = 5_000;
 
 pub(crate) const REGISTER_BROKER: &str = r#"{"type": "metadata", "name": "RegisterBrokerRecord", "fields":
-    {"brokerId": 0, "brokerHost": "127.0.0.1", "brokerPort": "9092", "securityProtocol": "PLAINTEXT",
+    {"brokerId": 0, "brokerHost": "127.0.0.1", "brokerPort": "9093", "securityProtocol": "PLAINTEXT",
     "rackId": "", "brokerStatus": "ALIVE"}}"#;
 pub(crate) const CREATE_TOPIC: &str =
     r#"{"type": "metadata", "name": "TopicRecord", "fields": {"name": "Likes"}}"#;

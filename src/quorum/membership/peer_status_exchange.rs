@@ -31,7 +31,6 @@ use crate::quorum::encoding::log_format_version::{
 use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::{PeerStatus, ReplicaKey};
 use crate::quorum::log::quorum_state;
-use crate::quorum::log::quorum_state::REJOIN_ADVICE;
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::{Member, TypeConfig};
 use crate::quorum::peers::hard_states::HardStateMessage;
@@ -419,8 +418,9 @@ pub(crate) fn on_peer_hard_state(
         let peer_id = from.node_id;
         identities.hard_states().mark_outdated(format!(
             "this directory is an older copy: node {peer_id} has received votes or acknowledgements \
-             of node {local_id} that are missing here. If node {local_id} runs elsewhere, do not start the \
-             copy. If all controllers have only copies, use yakt recover with the newest one. {REJOIN_ADVICE}"
+             of node {local_id} that are missing here. Mount the current disk of this node, and start it \
+             again, unless it runs elsewhere. If that disk is lost, keep this directory, and see \"Copies and cloned \
+             disks\" in docs/recover.md"
         ));
     }
     relation

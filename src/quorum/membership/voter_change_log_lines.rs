@@ -5,6 +5,10 @@ use std::fmt::Write;
 use crate::ids::{BrokerId, Voter};
 use crate::settings::listeners::join;
 
+/// The procedure for a broker that cannot use the listener names or addresses in the log.
+pub(crate) const BROKER_REPAIR_SECTION: &str =
+    "\"A broker does not find the controllers\" in docs/operate.md";
+
 /// One sentence for each change of the voters; the voters themselves if there were none before.
 pub(crate) fn describe_voter_changes(old_voters: &[Voter], new_voters: &[Voter]) -> Vec<String> {
     let ids: Vec<_> = new_voters.iter().map(|voter| voter.id.0.to_string()).collect();
@@ -47,8 +51,8 @@ pub(crate) fn describe_voter_changes(old_voters: &[Voter], new_voters: &[Voter])
     lines
 }
 
-/// What brokers need if this voter has moved. A broker prefers the voters in its own copy of the metadata log to
-/// `controller.quorum.voters`.
+/// What brokers need if this voter has moved or renamed a listener. A broker prefers the voters in its own copy of the
+/// metadata log to `controller.quorum.voters`.
 pub(crate) fn advice_after_address_change(
     local_id: BrokerId,
     old_voters: &[Voter],
@@ -56,17 +60,38 @@ pub(crate) fn advice_after_address_change(
 ) -> Option<String> {
     let address =
         |voter: &Voter| voter.endpoints.first().map(|endpoint| join(&endpoint.host, endpoint.port));
-    let local_address =
-        |voters: &[Voter]| voters.iter().find(|voter| voter.id == local_id).and_then(address);
-    let (old_address, new_address) = (local_address(old_voters)?, local_address(new_voters)?);
-    let servers: Vec<_> = new_voters.iter().filter_map(address).collect();
-    let local_voters = new_voters.iter().filter(|voter| voter.id == local_id);
-    let mut endpoints = local_voters.flat_map(|voter| &voter.endpoints);
-    endpoints.all(|it| join(&it.host, it.port) != old_address).then(|| {
+    let old_voter = old_voters.iter().find(|voter| voter.id == local_id)?;
+    let new_voter = new_voters.iter().find(|voter| voter.id == local_id)?;
+    let (old_address, new_address) = (address(old_voter)?, address(new_voter)?);
+    let servers = new_voters.iter().filter_map(address).collect::<Vec<_>>().join(",");
+    let has_moved = new_voter.endpoints.iter().all(|it| join(&it.host, it.port) != old_address);
+    let after_move = has_moved.then(|| {
         format!(
             "this controller has moved from {old_address} to {new_address}. Brokers that reach no controller at an old \
-             address need controller.quorum.bootstrap.servers={}: a changed controller.quorum.voters is not enough",
-            servers.join(",")
+             address need controller.quorum.bootstrap.servers={servers}: a changed controller.quorum.voters is not enough"
+        )
+    });
+    let advice = [after_move, advice_after_rename(old_voter, new_voter, &servers)];
+    advice.into_iter().flatten().reduce(|first, second| format!("{first}. Also, {second}"))
+}
+
+/// A starting broker takes the leader from its `quorum-state`, and exits if its copy of the log lacks its listener name for
+/// that voter. Without the file it asks the bootstrap servers.
+fn advice_after_rename(old_voter: &Voter, new_voter: &Voter, servers: &str) -> Option<String> {
+    let names =
+        |voter: &Voter| voter.endpoints.iter().map(|it| it.name.clone()).collect::<Vec<_>>();
+    let (old_names, new_names) = (names(old_voter), names(new_voter));
+    let name = new_names.first()?;
+    let is_renamed =
+        !old_names.contains(name) || old_names.iter().any(|it| !new_names.contains(it));
+    is_renamed.then(|| {
+        format!(
+            "the listener names of this controller have changed from {} to {}. A broker that uses a removed name, or that \
+             is stopped now, can fail at its next start with \"Unknown endpoint for leader\". Stop such a broker, give it \
+             controller.listener.names={name} and controller.quorum.bootstrap.servers={servers}, and delete its file \
+             __cluster_metadata-0/quorum-state. See {BROKER_REPAIR_SECTION}",
+            old_names.join(","),
+            new_names.join(",")
         )
     })
 }

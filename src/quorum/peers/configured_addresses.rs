@@ -94,6 +94,23 @@ pub(crate) fn configured_members(settings: &Settings) -> BTreeMap<u64, Member> {
     configured_voters.map(member).collect()
 }
 
+/// The endpoints that this node and the other configured voters will have in the log, if all have the same listeners.
+pub(crate) fn configured_voter_endpoints(settings: &Settings) -> Vec<Vec<Endpoint>> {
+    let own = local_member(settings, None).map(|member| member.endpoints).unwrap_or_default();
+    let others =
+        settings.controller_quorum_voters.iter().filter(|(id, ..)| *id != settings.node_id);
+    let others = others.map(|(_, host, port)| {
+        let name = listener_name_for_port(settings, *port);
+        let at_host = |endpoint: &Endpoint| Endpoint {
+            name: endpoint.name.clone(),
+            host: host.clone(),
+            port: if endpoint.name == name { *port } else { endpoint.port },
+        };
+        own.iter().map(at_host).collect()
+    });
+    std::iter::once(own.clone()).chain(others).collect()
+}
+
 /// The name of the listener that a port in `controller.quorum.voters` belongs to. It is looked up in this
 /// node's own listeners, because all nodes have similar configurations. If the port is mapped to another one,
 /// it is the first listener.

@@ -20,8 +20,8 @@ use crate::process::{Process, Signal};
 /// The cluster id of the nodes that [`Node::spawn`] starts.
 pub const CLUSTER: &str = "the-cluster";
 
-/// The last line of the startup banner has this text.
-const BANNER_END: &str = "kafka-storage.sh format";
+/// The last line of the startup banner has one of these texts.
+const BANNER_ENDS: [&str; 2] = ["kafka-storage.sh format", "Brokers find the controllers"];
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const POLLS_MAX: usize = 1_200;
 
@@ -63,7 +63,7 @@ impl Node {
         let mut banner = Vec::new();
         for line in BufReader::new(process.child.stdout.take().unwrap()).lines() {
             banner.push(line.unwrap());
-            if banner.last().is_some_and(|line| line.contains(BANNER_END)) {
+            if banner.last().is_some_and(|line| BANNER_ENDS.iter().any(|end| line.contains(end))) {
                 return Self { process, banner };
             }
         }

@@ -23,12 +23,12 @@ use super::node::Node;
 use crate::requests::{self, BROKER, TOPIC, str_bytes};
 
 /// The sources of values.
-const FILE: i8 = 4;
+pub(crate) const FILE: i8 = 4;
 const DEFAULT: i8 = 5;
 const THREE_DAYS_MS: i64 = 259_200_000;
 
 /// The body of a DescribeConfigs response of a broker with these values.
-fn describe_configs_body(values: &[(&str, &str, i8)]) -> Vec<u8> {
+pub(crate) fn describe_configs_body(values: &[(&str, &str, i8)]) -> Vec<u8> {
     let config = |(name, value, source): &(&str, &str, i8)| {
         let synonym =
             DescribeConfigsSynonym::default().with_name(str_bytes(name)).with_source(*source);
@@ -51,9 +51,16 @@ fn encode_result(result: DescribeConfigsResult) -> Vec<u8> {
     body.to_vec()
 }
 
-/// Registers and unfences a broker that responds with these bodies in turn, and then with the last one. Without any it
-/// never responds. Returns the number of its requests.
+/// Registers and unfences a broker that runs [`serve_bodies`]. Returns the number of its requests.
 async fn start_broker(node: &Node, id: i32, bodies: Vec<Vec<u8>>) -> Arc<AtomicUsize> {
+    let (port, count) = serve_bodies(bodies).await;
+    register_broker(node, id, port).await;
+    count
+}
+
+/// Responds with these bodies in turn, and then with the last one. Without any it never responds. Returns its port, and
+/// the number of its requests.
+pub(crate) async fn serve_bodies(bodies: Vec<Vec<u8>>) -> (u16, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let port = listener.local_addr().expect("an address").port();
     let count = Arc::new(AtomicUsize::new(0));
@@ -73,8 +80,7 @@ async fn start_broker(node: &Node, id: i32, bodies: Vec<Vec<u8>>) -> Arc<AtomicU
             streams.push(stream);
         }
     });
-    register_broker(node, id, port).await;
-    count
+    (port, count)
 }
 
 /// Registers and unfences a broker with a listener at this port.
