@@ -1,4 +1,4 @@
-"""Runs the mirror of docs/history.md during a chaos run, and compares its copy with `yakt dump`."""
+"""Runs examples/mirror.py during a chaos run, and compares its copy with `yakt dump`."""
 
 import json
 import sys
@@ -10,9 +10,8 @@ from cluster import ChaosNode
 
 from harness.node import run_yakt
 from harness.process import Process
-from manual import blocks
 
-PAGE = Path(__file__).parents[2] / "docs/history.md"
+PROGRAM = Path(__file__).resolve().parents[2] / "examples/mirror.py"
 CONFIG_TYPES = {2: "topic", 4: "broker", 16: "client-metrics", 32: "group"}
 # The fields that are compared: by kind, their names in the mirror and in Kafka's record.
 FIELDS = {
@@ -45,13 +44,11 @@ State = dict[str, Any]
 
 
 class Mirror(Process):
-    """The program as the manual prints it. It begins at the first of these nodes."""
+    """The example program. It begins at the first of these nodes."""
 
     def __init__(self, name: str, directory: str, nodes: list[ChaosNode]) -> None:
-        (example,) = (it for it in blocks.read(PAGE) if it.argument.endswith("/mirror.py") and it.kind == "file")
-        program, self.copy = Path(directory, f"{name}-example.py"), Path(directory, f"{name}.json")
-        program.write_text("\n".join(example.text) + "\n")
-        command = [sys.executable, str(program), str(self.copy), *(f"http://{node.http}" for node in nodes)]
+        self.copy = Path(directory, f"{name}.json")
+        command = [sys.executable, str(PROGRAM), str(self.copy), *(f"http://{node.http}" for node in nodes)]
         super().__init__(name, command, Path(directory, f"{name}.log"))
 
     def state(self) -> State:

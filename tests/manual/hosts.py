@@ -50,7 +50,7 @@ class Network:
         # What the last plan has printed after --confirm.
         self.code = "CODE"
         # Every host sees this folder; the pages say "copy" where the examples use it.
-        self.session.write_text(f"export PATH='{path}' SHARED='{folder}'\n")
+        self.session.write_text(f"export PATH='{path}' SHARED='{folder}' YAKT='{folder}/bin/yakt'\n")
         run("ip", "link", "add", "br0", "type", "bridge")
         run("ip", "link", "set", "br0", "up")
         self.hosts = {name: Host(self, name, number) for number, name in enumerate(names, 1)}

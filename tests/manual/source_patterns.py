@@ -127,3 +127,16 @@ def check_metric_names(page: str) -> None:
 
 def read_actions() -> list[str]:
     return read_string_array(SOURCE / "describe.rs", "ACTIONS")
+
+
+def read_kafka_apis() -> list[str]:
+    """The names of the supported APIs, in the order of their keys."""
+    return re.findall(r"Request>\(ApiKey::(\w+), \d", (REPOSITORY / "src/api/supported_apis.rs").read_text())
+
+
+def read_broker_only_apis() -> set[str]:
+    """The names of the APIs that a controller answers only with an error."""
+    files = [it for it in (REPOSITORY / "src/api/broker_only").glob("*.rs") if it.name != "tests.rs"]
+    names = {name for file in files for name in re.findall(r"\b(\w+)Request\b", file.read_text())}
+    require_all(["Produce", "JoinGroup", "EndTxn"], names, "src/api/broker_only lacks APIs")
+    return names

@@ -1,4 +1,4 @@
-"""Writes docs/reference/: keys from the source, commands from `yakt --help`, metrics and routes from a running node."""
+"""Writes docs/reference/: keys from the source, commands from `yakt --help`, metrics, routes and APIs from a running node."""
 
 import argparse
 import difflib
@@ -15,12 +15,14 @@ from source_patterns import (
     REPOSITORY,
     check_metric_names,
     read_actions,
+    read_broker_only_apis,
+    read_kafka_apis,
     read_security_keys,
     read_supported_keys,
     require_all,
 )
 
-from harness import ports
+from harness import frames, ports
 from harness.cluster import free_address
 from harness.node import Node
 
@@ -235,18 +237,64 @@ def metrics(node: SampleNode) -> str:
     return page(text)
 
 
+# Kafka's protocol
+
+
+def kafka_apis(node: SampleNode) -> str:
+    connection = frames.Connection(f"127.0.0.1:{node.kafka_port}")
+    response = connection.call(frames.API_VERSIONS, 3, frames.text("manual") + frames.text("1") + frames.TAGS)
+    assert response.take("h") == 0, "ApiVersions succeeds"
+    # Each has the key, the lowest and the highest version, and an empty list of tags.
+    advertised = [response.take("hhhx") for _ in range(response.varint() - 1)]
+    head = ["| key | API | versions |", "| --- | --- | --- |"]
+    served, redirected = [*head], [*head]
+    broker_only = read_broker_only_apis()
+    for name, (key, lowest, highest) in zip(read_kafka_apis(), advertised, strict=True):
+        versions = lowest if lowest == highest else f"{lowest} to {highest}"
+        (redirected if name in broker_only else served).append(f"| {key} | {name} | {versions} |")
+    return page(
+        [
+            "# Kafka APIs",
+            NOTE,
+            (
+                "These tables list the APIs and versions that a controller names in its response to ApiVersions. "
+                "With [brokers of Kafka 3.9](../compatibility.md#kafka-39), it accepts some older versions too."
+            ),
+            "## Served by the controller",
+            "Fetch and FetchSnapshot return only the metadata log. A controller has no groups, transactions or log directories to list.",
+            "\n".join(served),
+            "## Left to the brokers",
+            (
+                "A controller answers these requests with an error, such as `NOT_LEADER_OR_FOLLOWER` or `NOT_COORDINATOR`. "
+                "A client that has [bootstrapped there](clients.md) then turns to the brokers."
+            ),
+            "\n".join(redirected),
+        ]
+    )
+
+
 # HTTP
 
 LINES_MAX = 24
 SECONDS_OF_STREAM = 1
 
-
+ORIGINAL_ERRORS = [
+    "| call | status | reason |",
+    "| --- | --- | --- |",
+    "| register a broker twice | 400 | The id is taken until the broker is unregistered. |",
+    "| change or unregister an unknown broker | 404 | The broker must be registered. |",
+    "| set an unknown status of a broker | 400 | Only valid changes are stored. |",
+    "| create a partition of an unknown topic | 404 | A partition belongs to a topic. |",
+    "| create a partition with unregistered replicas, with an ISR beyond its replicas, or with a leader outside the ISR | 400 | The partition is invalid. |",
+    "| register a producer for an unknown broker | 404 | Producer ids belong to a broker. |",
+    "| register a producer for a broker that is CLOSED | 403 | Only a registered broker gets producer ids. |",
+]
 SECTIONS = [
     "## Version 1",
     "## Health and metrics",
     (
-        "## Original API\n\nThese routes read and write single records. A broker that is registered with them sends no heartbeats. "
-        "New programs should use `/v1` and Kafka's protocol."
+        "## Original API\n\nThese routes read and [write single records](../programs.md#the-original-endpoints). Some have two spellings. "
+        "New programs should use `/v1` and Kafka's protocol. The following calls fail:\n\n" + "\n".join(ORIGINAL_ERRORS)
     ),
 ]
 
@@ -311,7 +359,7 @@ class Calls:
         register = {
             "brokerId": 1,
             "brokerHost": "127.0.0.1",
-            "brokerPort": "9092",
+            "brokerPort": str(node.kafka_port),
             "securityProtocol": "PLAINTEXT",
             "rackId": "",
         }
@@ -339,7 +387,7 @@ class Calls:
         status, answer = self.node.request(method, url, body)
         answer = answer.replace(str(self.node.kafka_port), "9093")
         option = "" if method == "GET" else f"-X {method} "
-        data = "" if body is None else f" -d '{json.dumps(body)}'"
+        data = "" if body is None else f" -d '{json.dumps(body)}'".replace(str(self.node.kafka_port), "9093")
         try:
             found = json.loads(answer)
             if path.endswith("_mgmt"):
@@ -417,6 +465,7 @@ def main() -> None:
         pages = {
             "http": http(node),
             "metrics": metrics(node),
+            "kafka-apis": kafka_apis(node),
             "commands": commands(arguments.yakt),
             "configuration": configuration(arguments.yakt),
         }

@@ -1,0 +1,78 @@
+"""Keeps a copy of a cluster's metadata in a JSON file, by polling /v1/deltas. docs/programs.md explains the protocol.
+
+usage: mirror.py FILE URL...
+
+Each URL is the HTTP listener of a controller, such as http://127.0.0.1:5012.
+"""
+
+import itertools
+import json
+import sys
+import time
+from http import HTTPStatus
+from http.client import HTTPException
+from pathlib import Path
+from typing import Any
+from urllib.error import HTTPError
+from urllib.request import urlopen
+
+FIRST_CURSOR = "0"
+PAGE_SIZE = 10_000
+WAIT_SECONDS = 10
+TIMEOUT_SECONDS = 30
+
+JsonObject = dict[str, Any]
+
+
+def fetch_page(url: str, cursor: str) -> JsonObject:
+    """The changes after the cursor. If there are none, the controller waits for the next one."""
+    query = f"after={cursor}&limit={PAGE_SIZE}&wait={WAIT_SECONDS}"
+    with urlopen(f"{url}/v1/deltas?{query}", timeout=TIMEOUT_SECONDS) as response:
+        page: JsonObject = json.load(response)
+    return page
+
+
+def apply_page(state: JsonObject, page: JsonObject) -> None:
+    if page["full"]:
+        state.clear()
+    for change in page["changes"]:
+        key = f"{change['kind']}:{change['key']}"
+        if change["op"] == "set":
+            state[key] = change["value"]
+        else:
+            state.pop(key, None)
+
+
+def save(state: JsonObject, path: Path) -> None:
+    """Replaces the file in one step, so that its readers always get a whole state."""
+    temporary = Path(f"{path}.new")
+    temporary.write_text(json.dumps(state))
+    temporary.replace(path)
+
+
+def mirror(path: Path, urls: list[str]) -> None:
+    """Follows one controller until it fails, and then the next one with the same cursor."""
+    state: JsonObject = {}
+    cursor = FIRST_CURSOR
+    for url in itertools.cycle(urls):
+        try:
+            while True:
+                page = fetch_page(url, cursor)
+                apply_page(state, page)
+                cursor = str(page.get("cursor", page["next"]))  # Controllers before 0.3.0 send only next.
+                if "query_warnings" in page:
+                    print(f"{url}: {page['query_warnings']}", file=sys.stderr)
+                    break
+                if not page.get("more"):
+                    save(state, path)
+        except (OSError, HTTPException, ValueError) as error:
+            print(f"{url}: {error}", file=sys.stderr)
+            if isinstance(error, HTTPError) and error.code == HTTPStatus.BAD_REQUEST:
+                cursor = FIRST_CURSOR  # The cursor belongs to another cluster.
+        time.sleep(1)
+
+
+if __name__ == "__main__":
+    if len(sys.argv) < 3:
+        sys.exit(__doc__)
+    mirror(Path(sys.argv[1]), [url.rstrip("/") for url in sys.argv[2:]])
