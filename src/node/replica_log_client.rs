@@ -67,7 +67,7 @@ async fn connect(
     broker: &BrokerRegistration,
 ) -> Result<KafkaClient, QueryFailure> {
     let failed = |error: anyhow::Error| QueryFailure::failed(format!("{error:#}"));
-    let security = connector.security().await.map_err(failed)?;
+    let security = connector.security_with_public_error().await.map_err(failed)?;
     if let Err(error) = connector.find_listener(&broker.end_points, &security) {
         return Err(QueryFailure::refused(format!("{error:#}")));
     }
