@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{BrokerFile, BrokerFiles};
 use crate::client::broker_client::BrokerConnector;
+use crate::environment::spawn;
 use crate::http::history::state_at::RequestedState;
 use crate::ids::{BrokerEpoch, BrokerId};
 use crate::image::{BrokerRegistration, Image};
@@ -166,7 +167,7 @@ impl BrokerFileCache {
         let result =
             request.map(|result| result.map(Arc::new).map_err(|error| format!("{error:#}")));
         let result = result.boxed().shared();
-        tokio::spawn(result.clone());
+        spawn(result.clone());
         let attempt = FileAttempt {
             broker_epoch: broker.epoch,
             started_at: Instant::now(),
