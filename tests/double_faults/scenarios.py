@@ -23,6 +23,7 @@ class Scenario:
 # Sessions end in the order of the last heartbeats, which are 2 s apart. With a shorter gap between two faults, the
 # second one follows a heartbeat of its broker, so that this order is the order of the faults in every run.
 REPLACE_2 = "start 1, await_start 1, await_fencing 2, sleep 2, new_disk 2, start 2"
+SILENCE_2_THEN_BLOCK = "await_heartbeat 1, sleep 1, silence 2, await_heartbeat 1, block_leader"
 # The next controller begins all sessions together. The broker that it fences last is the last leader of all partitions.
 OUTAGE = "cut_power, start_controllers, sleep 11"
 START_BOTH = "start 1, start 2, await_start 1, await_start 2"
@@ -143,13 +144,13 @@ SCENARIOS = [
     Scenario(
         "silent-unreached",
         "the host of broker 2 fails; 1 s later no broker reaches the leader for 20 s; broker 2 gets a new disk",
-        "silence 2, sleep 1, block_leader, sleep 20, unblock_leader, await_fencing 2, new_disk 2, start 2",
+        f"{SILENCE_2_THEN_BLOCK}, sleep 20, unblock_leader, await_fencing 2, new_disk 2, start 2",
         controllers=3,
     ),
     Scenario(
         "silent-unreached-crash",
         "the same, but broker 1 crashes as soon as YAKt has another leader, and returns",
-        f"silence 2, sleep 1, block_leader, await_transfer, crash 1, sleep 14, unblock_leader, {REPLACE_2}",
+        f"{SILENCE_2_THEN_BLOCK}, await_transfer, crash 1, sleep 14, unblock_leader, {REPLACE_2}",
         controllers=3,
     ),
     Scenario(

@@ -7,9 +7,10 @@
 //! |---|---|
 //! | `writes` | With a working majority, a write succeeds within [`Group::time_limit`]. |
 //! | `catch-up` | A voter that its leader reaches gets the log, and advances steadily, also on a thin link. |
-//! | `fencing` | No broker is fenced while all brokers reach a working majority. |
-//! | `dead broker` | With a working majority, a broker that reaches no node is fenced within that time limit and a session. |
-//! | `calm` | A leader that belongs to a working majority, and that all brokers reach, stays. |
+//! | `fencing` | A broker that runs and reaches a working leader is not fenced. Nor are most of several that lose only their link to the leader. |
+//! | `most brokers` | Most brokers do not stay fenced while they run and reach the same voter of a working majority. |
+//! | `dead broker` | With a working majority, a broker that is paused or reaches no node is fenced within that time limit and a session. |
+//! | `calm` | A leader stays if it belongs to a working majority and half of the brokers run and reach it, or if brokers only pause. |
 //! | `elections` | While nothing changes, elections become rare. |
 //! | `false health` | The status is not healthy after writes have failed for 10 seconds. |
 //! | `false alarm` | The status is healthy soon after the last fault. |
@@ -36,6 +37,10 @@ const LOSS_PERCENT_MAX: u32 = 5;
 const RESUME_TIME: (Duration, u32) = (Duration::from_secs(15), 20);
 /// A session, and the heartbeat before it.
 const SESSION_TIME: Duration = Duration::from_secs(11);
+/// A session, less the heartbeat before it.
+const SESSION_TIME_MIN: Duration = Duration::from_secs(7);
+/// Most brokers are fenced for no longer than this, if another leader would serve them.
+const FENCED_MAJORITY_TIME_MAX: Duration = Duration::from_secs(45);
 /// A voter advances after a request, and after one that was on its way. A snapshot has the whole state.
 const REQUEST_MEGABYTES_MAX: u32 = 2;
 const SNAPSHOT_MEGABYTES_MAX: u32 = 4;
@@ -78,9 +83,15 @@ impl Group {
 
 /// Writes, asks for the status and checks, for as long as it is polled.
 pub(super) async fn watch(cluster: &Cluster) {
-    let (goals, positions) = Default::default();
-    let mut checks =
-        Checks { cluster, began_at: world::elapsed(), goals, positions, judged_epoch: 0 };
+    let (goals, positions, fenced_at) = Default::default();
+    let mut checks = Checks {
+        cluster,
+        began_at: world::elapsed(),
+        goals,
+        positions,
+        fenced_at,
+        judged_epoch: 0,
+    };
     let check = async {
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -169,6 +180,8 @@ struct Checks<'a> {
     goals: BTreeMap<Host, (Offset, Duration)>,
     /// For each node, its end offset and the one that it has acknowledged, and since when it has lacked later records.
     positions: BTreeMap<Host, ((Offset, Option<Offset>), Duration)>,
+    /// When each broker was last fenced.
+    fenced_at: BTreeMap<Host, Duration>,
     /// The newest epoch whose end has been judged.
     judged_epoch: Epoch,
 }
@@ -179,6 +192,7 @@ impl Checks<'_> {
         self.check_writes(&majorities);
         self.check_catch_up();
         self.check_fencing(&majorities);
+        self.check_most_brokers(&majorities);
         self.check_dead_brokers(&majorities);
         self.check_calm(&majorities);
         self.check_elections();
@@ -244,17 +258,51 @@ impl Checks<'_> {
         }
     }
 
-    fn check_fencing(&self, majorities: &[Group]) {
-        let fenced_brokers = std::mem::take(&mut self.cluster.observed().fenced_brokers);
-        let Some(broker) = fenced_brokers.first() else { return };
-        for group in majorities {
-            let since = self.reached_by_brokers_since(&group.members).map(|it| it.max(group.since));
-            if since.is_some_and(|since| world::elapsed() - since > SESSION_TIME) {
-                let ids: Vec<_> = group.members.iter().map(|host| host.0).collect();
+    fn check_fencing(&mut self, majorities: &[Group]) {
+        let (cluster, now) = (self.cluster, world::elapsed());
+        let fenced_brokers = std::mem::take(&mut cluster.observed().fenced_brokers);
+        self.fenced_at.extend(fenced_brokers.iter().map(|broker| (*broker, now)));
+        let Some(leader) = cluster.observed().leaders.values().next_back().copied() else { return };
+        let mut followers = cluster.hosts();
+        followers.retain(|host| *host != leader.host);
+        let has_lost_leader = |broker: &&Host| {
+            [(**broker, leader.host), (leader.host, **broker)].into_iter().any(|(from, to)| {
+                let link = world::with(|it| it.network.link(from, to));
+                let changed_at = cluster.faults.borrow().link_changed_at[from.0][to.0];
+                (link.is_cut || link.is_refusing) && now - changed_at > SESSION_TIME_MIN
+            }) && self.contact_time(**broker, &followers) > SESSION_TIME
+        };
+        if !majorities.iter().any(|group| now - group.since > SESSION_TIME) {
+            return;
+        }
+        for broker in fenced_brokers {
+            let lost_count = cluster.brokers().iter().filter(has_lost_leader).count();
+            // A broker that lacks links to followers needs longer to find the leader.
+            let leader_time = self.contact_time(broker, &[leader.host]).min(now - leader.since);
+            if self.contact_time(broker, &cluster.hosts()) > SESSION_TIME
+                || leader_time > SESSION_TIME * 2
+            {
+                world::fail("fencing", format_args!("{broker} is fenced, and reaches the leader"));
+            } else if has_lost_leader(&&broker) && 2 * lost_count > cluster.brokers().len().max(2) {
                 world::fail(
                     "fencing",
-                    format_args!("{broker} is fenced, and reaches nodes {ids:?}"),
+                    format_args!("{broker} is fenced, and most reach all followers"),
                 );
+            }
+        }
+    }
+
+    fn check_most_brokers(&self, majorities: &[Group]) {
+        let now = world::elapsed();
+        let groups = majorities.iter().filter(|it| now - it.since > FENCED_MAJORITY_TIME_MAX);
+        for node in groups.flat_map(|group| &group.members) {
+            let waiting_brokers = self.fenced_at.iter().filter(|(broker, fenced_at)| {
+                let time = self.contact_time(**broker, &[*node]).min(now - **fenced_at);
+                time > FENCED_MAJORITY_TIME_MAX
+                    && !self.cluster.observed().unfenced_brokers.contains(*broker)
+            });
+            if 2 * waiting_brokers.count() > self.cluster.brokers().len() {
+                world::fail("most brokers", format_args!("they stay fenced, and reach {node}"));
             }
         }
     }
@@ -267,9 +315,11 @@ impl Checks<'_> {
                     let is_cut = world::with(|it| it.network.link(*broker, node).is_cut);
                     is_cut.then(|| since.max(faults.link_changed_at[broker.0][node.0]))
                 });
-            let Some(cut_since) = cut_since else { continue };
+            let is_paused = faults.has(*broker, |kind| kind == FaultKind::Pause);
+            let paused_since = is_paused.then_some(faults.host_changed_at[broker.0]);
+            let Some(dead_since) = cut_since.or(paused_since) else { continue };
             for group in majorities {
-                let time = world::elapsed() - cut_since.max(group.since);
+                let time = world::elapsed() - dead_since.max(group.since);
                 if time > group.time_limit(observed.burst_megabytes) + SESSION_TIME {
                     world::fail(
                         "dead broker",
@@ -291,7 +341,7 @@ impl Checks<'_> {
         };
         let Some((epoch, leader, ended_at)) = ended_term else { return };
         self.judged_epoch = epoch;
-        let Some(reached_since) = self.reached_by_brokers_since(&[leader.host]) else { return };
+        let Some(reached_since) = self.reached_by_brokers_since(leader.host) else { return };
         if self.cluster.faults.borrow().changing_voter.is_some() {
             return;
         }
@@ -391,11 +441,31 @@ impl Checks<'_> {
         Some(group)
     }
 
-    /// Since when all brokers have flawless links to these nodes.
-    fn reached_by_brokers_since(&self, nodes: &[Host]) -> Option<Duration> {
+    /// Since when half of the brokers run and reach this node, or all brokers have working links to it.
+    fn reached_by_brokers_since(&self, node: Host) -> Option<Duration> {
+        let brokers = self.cluster.brokers();
+        let mut times: Vec<_> = brokers.iter().map(|it| self.contact_time(*it, &[node])).collect();
+        times.sort();
+        let half_since = world::elapsed().checked_sub(times[brokers.len() / 2]);
+        let mut links = brokers.iter().map(|broker| self.linked_since(*broker, &[node]));
+        let all_since = links.try_fold(Duration::ZERO, |since, link| Some(since.max(link?)));
+        half_since.into_iter().chain(all_since).min()
+    }
+
+    /// For how long this broker has run with working links to these nodes.
+    fn contact_time(&self, broker: Host, nodes: &[Host]) -> Duration {
         let faults = self.cluster.faults.borrow();
-        let pairs = nodes.iter().flat_map(|node| Host::BROKERS.map(|broker| (*node, broker)));
-        let mut links = pairs.flat_map(|(node, broker)| [(node, broker), (broker, node)]);
+        let is_paused = faults.has(broker, |kind| kind == FaultKind::Pause);
+        let since = self.linked_since(broker, nodes).filter(|_| !is_paused);
+        since.map_or(Duration::ZERO, |it| {
+            world::elapsed() - it.max(faults.host_changed_at[broker.0])
+        })
+    }
+
+    /// Since when this broker has working links to these nodes.
+    fn linked_since(&self, broker: Host, nodes: &[Host]) -> Option<Duration> {
+        let faults = self.cluster.faults.borrow();
+        let mut links = nodes.iter().flat_map(|node| [(*node, broker), (broker, *node)]);
         links.try_fold(Duration::ZERO, |since, (from, to)| {
             working_link(from, to).map(|_| since.max(faults.link_changed_at[from.0][to.0]))
         })

@@ -11,7 +11,7 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, Replic
 use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest, FetchRequest};
 use tokio::io::AsyncReadExt;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::clients::connect;
 use super::cluster::CLUSTER_ID;
@@ -53,12 +53,25 @@ struct FollowedLog {
 }
 
 /// Starts a broker whose bootstrap servers are the first so many nodes.
-pub(super) fn start(host: Host, server_count: usize, observations: Arc<Mutex<Observations>>) {
+pub(super) fn start(
+    host: Host,
+    server_count: usize,
+    observations: Arc<Mutex<Observations>>,
+) -> Arc<Process> {
     let (security, log) = (ConnectionSecurity::none(), Mutex::default());
     let broker = Broker { host, security, log, observations };
-    Process::new(host).spawn(async move {
+    let process = Process::new(host);
+    process.spawn(async move {
         tokio::join!(broker.listen(), broker.follow_log(server_count), broker.keep_session())
     });
+    process
+}
+
+/// Sends the first Fetch of a broker that starts to this follower, and nothing after it.
+pub(super) fn ask_for_leader(host: Host, follower: Host) {
+    let (log, observations) = Default::default();
+    let broker = Broker { host, security: ConnectionSecurity::none(), log, observations };
+    Process::new(host).spawn(async move { broker.fetch_from(follower).await.ok() });
 }
 
 impl Broker {
@@ -85,7 +98,9 @@ impl Broker {
         let mut connection = timeout(FETCH_TIMEOUT, connect(&self.security, node)).await??;
         loop {
             let request = self.fetch_request();
+            let sent_at = Instant::now();
             let mut response = timeout(FETCH_TIMEOUT, connection.send(17, &request)).await??;
+            ensure!(sent_at.elapsed() <= FETCH_TIMEOUT, "the request has expired during a pause");
             let topic = response.responses.pop().context("the request is refused")?;
             let partition = topic.partitions.into_iter().next().context("it has no partition")?;
             let mut log = lock(&self.log);

@@ -31,6 +31,7 @@ const WAIT_TIME_MAX: Duration = Duration::from_secs(120);
 #[derive(Clone, Debug)]
 pub(super) struct Setup {
     pub(super) voter_count: usize,
+    pub(super) broker_count: usize,
     /// Between controllers. Clients and brokers are near to each of them.
     pub(super) round_trip_ms: u64,
     pub(super) sync_ms: u64,
@@ -41,7 +42,7 @@ pub(super) struct Setup {
 impl Setup {
     /// A quorum on one site, with fast disks.
     pub(super) fn voters(voter_count: usize) -> Self {
-        Self { voter_count, round_trip_ms: 2, sync_ms: 1, properties: Vec::new() }
+        Self { voter_count, broker_count: 3, round_trip_ms: 2, sync_ms: 1, properties: Vec::new() }
     }
 }
 
@@ -50,6 +51,7 @@ pub(super) struct Cluster {
     pub(super) clients: Clients,
     pub(super) faults: RefCell<ActiveFaults>,
     pub(super) nodes: RefCell<BTreeMap<Host, Node>>,
+    pub(super) broker_processes: RefCell<BTreeMap<Host, Arc<Process>>>,
     observations: Arc<Mutex<Observations>>,
     directory: PathBuf,
 }
@@ -125,6 +127,7 @@ impl Cluster {
             clients: Clients::new(Arc::clone(&observations)),
             faults: RefCell::default(),
             nodes: RefCell::default(),
+            broker_processes: RefCell::default(),
             setup,
             observations,
             directory,
@@ -172,13 +175,15 @@ impl Cluster {
     /// Starts all nodes and the brokers, and waits until the brokers are unfenced and the directories of all voters are known.
     pub(super) async fn start_all(&self) {
         self.hosts().into_iter().for_each(|host| self.start(host));
-        for host in Host::BROKERS {
-            brokers::start(host, self.setup.voter_count, Arc::clone(&self.observations));
+        for host in self.brokers() {
+            let process =
+                brokers::start(*host, self.setup.voter_count, Arc::clone(&self.observations));
+            self.broker_processes.borrow_mut().insert(*host, process);
         }
         wait_for("the cluster has formed", || {
             let observed = self.observed();
             let has_voters = self.initial_voters().all(|host| observed.is_known_voter(host));
-            (has_voters && observed.unfenced_brokers.len() == Host::BROKERS.len()).then_some(())
+            (has_voters && observed.unfenced_brokers.len() == self.setup.broker_count).then_some(())
         })
         .await;
     }
@@ -244,6 +249,10 @@ impl Cluster {
 
     pub(super) fn hosts(&self) -> Vec<Host> {
         self.nodes.borrow().keys().copied().collect()
+    }
+
+    pub(super) fn brokers(&self) -> &'static [Host] {
+        &Host::BROKERS[..self.setup.broker_count]
     }
 
     pub(super) fn observed(&self) -> MutexGuard<'_, Observations> {

@@ -11,6 +11,8 @@ use super::hosts::{Host, HostCondition};
 use super::network::LinkCondition;
 use super::world;
 
+const TIME_BETWEEN_PAUSES: Duration = Duration::from_millis(200);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FaultKind {
     // A node starts again at the end of these.
@@ -22,6 +24,10 @@ pub(super) enum FaultKind {
     LostDisk,
 
     Pause,
+    /// Pauses of this length, with [`TIME_BETWEEN_PAUSES`] between them, as in long garbage collections.
+    Pauses {
+        ms: u64,
+    },
     SlowSyncs {
         ms: u64,
     },
@@ -80,8 +86,10 @@ pub(super) enum Scope {
     Site(Role, Role),
     /// The links from the node to the first so many brokers.
     Brokers(Role, usize),
-    /// The links of the last broker to all nodes.
-    LastBroker,
+    /// The link from the node to the broker with this index.
+    BrokerLink(Role, usize),
+    /// The broker with this index, which can only pause, or its links to all nodes.
+    Broker(usize),
     All,
 }
 
@@ -180,6 +188,14 @@ impl Cluster {
         let host = self.resolve(fault).hosts.first().copied();
         match fault.kind {
             FaultKind::Burst { megabytes } => self.write_burst(megabytes, ends_at).await,
+            FaultKind::Pauses { ms } => {
+                while Instant::now() < ends_at {
+                    let id = self.begin(FaultKind::Pause.at(fault.scope));
+                    sleep_until(ends_at.min(Instant::now() + Duration::from_millis(ms))).await;
+                    self.end(id);
+                    sleep(TIME_BETWEEN_PAUSES).await;
+                }
+            }
             FaultKind::LostDisk | FaultKind::RemovedVoter | FaultKind::AddedVoter
                 if !self.can_spare_a_voter(fault.kind) => {}
             FaultKind::RemovedVoter => self.change_voter_until(host.unwrap(), false, ends_at).await,
@@ -239,7 +255,8 @@ impl Cluster {
         let fault = self.faults.borrow_mut().faults.remove(&id).expect("it is in force");
         world::note("REPAIRED", &fault);
         self.update_conditions();
-        for host in fault.hosts.into_iter().filter(|host| self.hosts().contains(host)) {
+        let exists = |host: &Host| self.hosts().contains(host) || self.brokers().contains(host);
+        for host in fault.hosts.into_iter().filter(exists) {
             if fault.kind.ends_process() && !self.faults.borrow().has(host, FaultKind::ends_process)
             {
                 self.kill(host);
@@ -253,6 +270,9 @@ impl Cluster {
         let mut active = self.faults.borrow_mut();
         let is_paused = active.has(host, |kind| kind == FaultKind::Pause);
         self.process_of(host, |running| running.process.set_paused(is_paused));
+        if let Some(process) = self.broker_processes.borrow().get(&host) {
+            process.set_paused(is_paused);
+        }
         active.host_changed_at[host.0] = world::elapsed();
     }
 
@@ -272,7 +292,8 @@ impl Cluster {
             Scope::Link(from, to) => (vec![host(from)], vec![host(to)]),
             Scope::Site(a, b) => (vec![host(a), host(b)], others(&[host(a), host(b)])),
             Scope::Brokers(role, count) => (vec![host(role)], Host::BROKERS[..count].to_vec()),
-            Scope::LastBroker => (Host::BROKERS[2..].to_vec(), (1..=9).map(Host).collect()),
+            Scope::BrokerLink(role, index) => (vec![host(role)], vec![Host::BROKERS[index]]),
+            Scope::Broker(index) => (vec![Host::BROKERS[index]], (1..=9).map(Host).collect()),
             Scope::All => (nodes.clone(), nodes.clone()),
         };
         hosts.dedup();

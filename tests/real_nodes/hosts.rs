@@ -12,9 +12,9 @@ pub(super) const PORT: u16 = 9093;
 pub(super) struct Host(pub(super) usize);
 
 impl Host {
-    pub(super) const COUNT: usize = 14;
+    pub(super) const COUNT: usize = 16;
     pub(super) const CLIENTS: Self = Self(0);
-    pub(super) const BROKERS: [Self; 3] = [Self(11), Self(12), Self(13)];
+    pub(super) const BROKERS: [Self; 5] = [Self(11), Self(12), Self(13), Self(14), Self(15)];
 
     /// The `node.id` of its controller or broker.
     pub(super) fn id(self) -> i32 {

@@ -1,4 +1,4 @@
-//! Chosen cases, by subject. They run without brokers, and their time limits are in simulated time.
+//! Chosen cases, by subject. Most run without brokers, and their time limits are in simulated time.
 
 // What the scenarios use.
 mod operator;
@@ -19,6 +19,7 @@ mod recovery;
 mod slow_links;
 mod snapshots;
 mod two_logs;
+mod unreached_leader;
 mod voters;
 mod wrong_clock;
 

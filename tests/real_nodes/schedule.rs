@@ -16,6 +16,9 @@ use super::{availability, safety};
 
 /// A random schedule has so many episodes. The faults of one overlap, and there is a pause after them.
 const EPISODE_COUNT: usize = 4;
+const BROKER_EPISODE_COUNT: usize = 2;
+/// After this time without faults, the check `calm` applies to the next resignation.
+const CALM_START_MS: u64 = 18_000;
 /// A shorter fault ends before a voter that does not catch up, or a dead broker that is not fenced, fails a check.
 const LONG_FAULT_MS: u64 = 60_000;
 /// An operator can change the voters within this time after the last fault.
@@ -40,10 +43,10 @@ pub(super) struct TimedFault {
 
 impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Setup { voter_count, round_trip_ms, sync_ms, properties } = &self.setup;
+        let Setup { voter_count, broker_count, round_trip_ms, sync_ms, properties } = &self.setup;
         write!(
             f,
-            "{voter_count} voters, round trips of {round_trip_ms} ms, syncs of {sync_ms} ms"
+            "{voter_count} voters, {broker_count} brokers, round trips of {round_trip_ms} ms, syncs of {sync_ms} ms"
         )?;
         properties.iter().try_for_each(|line| write!(f, ", {line}"))?;
         self.faults.iter().try_for_each(|TimedFault { number, start_ms, end_ms, fault }| {
@@ -58,6 +61,7 @@ impl Schedule {
         let random = &mut SmallRng::seed_from_u64(seed);
         let mut setup = Setup {
             voter_count: pick(random, &[1, 3, 3, 3, 3, 3, 3, 5, 5, 5]),
+            broker_count: 3,
             round_trip_ms: pick(random, &[2, 2, 2, 2, 20, 70, 150, 300]),
             sync_ms: pick(random, &[1, 1, 1, 5, 5, 30, 150]),
             properties: Vec::new(),
@@ -88,6 +92,47 @@ impl Schedule {
         for index in 0..faults.len() {
             let number = faults.len();
             faults.extend(companion_of(faults[index]).map(|it| TimedFault { number, ..it }));
+        }
+        Self { seed, setup, faults }
+    }
+
+    /// Brokers pause, and lose links to any node. The nodes and the links between them work.
+    pub(super) fn random_for_brokers(seed: u64) -> Self {
+        use FaultKind::*;
+        let random = &mut SmallRng::seed_from_u64(seed);
+        let setup = Setup {
+            broker_count: pick(random, &[1, 2, 3, 3, 5]),
+            round_trip_ms: pick(random, &[2, 2, 70, 300]),
+            ..Setup::voters(pick(random, &[3, 3, 3, 5]))
+        };
+        let (mut faults, mut now_ms) = (Vec::new(), CALM_START_MS);
+        for _ in 0..BROKER_EPISODE_COUNT {
+            let length_ms = pick(random, &[7_000, 20_000, 40_000, 90_000]);
+            for _ in 0..random.random_range(1..=5) {
+                let pauses = Pauses { ms: pick(random, &[3_000, 6_000, 12_000]) };
+                let lossy = Lossy { percent: 40 };
+                let kinds =
+                    [Cut, Cut, Cut, Cut, Refusing, LargePacketsDropped, lossy, Pause, pauses];
+                let kind = pick(random, &kinds);
+                let follower = Role::Follower(random.random_range(0..4));
+                let role = pick(random, &[Role::Leader, follower]);
+                let hits_one_node = kind.hits_links() && random.random_ratio(5, 6);
+                let start_ms_max = length_ms / pick(random, &[2, 100]);
+                let start_ms = now_ms + random.random_range(0..=start_ms_max);
+                let end_ms = (start_ms + pick(random, &[7_000, length_ms, length_ms]))
+                    .min(now_ms + length_ms);
+                let count = random.random_range(1..=setup.broker_count);
+                for index in rand::seq::index::sample(random, setup.broker_count, count) {
+                    let scope = if hits_one_node {
+                        Scope::BrokerLink(role, index)
+                    } else {
+                        Scope::Broker(index)
+                    };
+                    let fault = kind.at(scope);
+                    faults.push(TimedFault { number: faults.len(), start_ms, end_ms, fault });
+                }
+            }
+            now_ms += length_ms + pick(random, &[0, 5_000, CALM_START_MS]);
         }
         Self { seed, setup, faults }
     }
@@ -131,7 +176,7 @@ fn companion_of(timed_fault: TimedFault) -> Option<TimedFault> {
         (FaultKind::Thin { .. }, _) => {
             (FaultKind::Burst { megabytes: 6 }.at(Scope::Node(Role::Leader)), 0)
         }
-        (_, Scope::Brokers(_, 1..=2)) => (FaultKind::Cut.at(Scope::LastBroker), start_ms % 10_000),
+        (_, Scope::Brokers(_, 1..=2)) => (FaultKind::Cut.at(Scope::Broker(2)), start_ms % 10_000),
         _ => return None,
     };
     Some(TimedFault { start_ms: start_ms + delay_ms, fault: companion, ..timed_fault })

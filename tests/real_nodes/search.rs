@@ -24,6 +24,8 @@ fn random_schedules_violate_no_check() {
     let kept_faults: Option<String> = variable("YAKT_SIM_FAULTS");
     let voter_count: Option<usize> = variable("YAKT_SIM_VOTERS");
     let keeps_going = variable::<String>("YAKT_SIM_KEEP_GOING").is_some();
+    let has_broker_faults = variable::<String>("YAKT_SIM_BROKER_FAULTS").is_some();
+    let draw = if has_broker_faults { Schedule::random_for_brokers } else { Schedule::random };
     let started_at = monotonic_time();
     let (mut simulated_time, mut traffic_hash, mut failed_seeds) =
         (Duration::ZERO, 0_u64, Vec::new());
@@ -34,7 +36,7 @@ fn random_schedules_violate_no_check() {
     while time_limit
         .map_or(next_seed - first_seed < seed_count, |it| monotonic_time() - started_at < it)
     {
-        let mut schedule = Schedule::random(next_seed);
+        let mut schedule = draw(next_seed);
         next_seed += 1;
         if voter_count.is_some_and(|count| count != schedule.setup.voter_count) {
             continue;
@@ -72,11 +74,14 @@ fn random_schedules_violate_no_check() {
 }
 
 #[test]
+fn schedule_of_broker_faults_violates_no_check() {
+    let outcome = Schedule::random_for_brokers(0).run();
+    assert!(outcome.result.is_ok(), "{}", outcome.timeline);
+}
+
+#[test]
 fn schedules_that_have_found_faults_violate_no_check() {
     let schedules: &[(u64, &[usize])] = &[
-        // A broker dies during an election. No new leader may resign because of it.
-        (2167, &[0, 2, 6, 7, 8]),
-        (2349, &[2, 4, 5, 14]),
         // A follower gets no health from its leader, and must not answer that the cluster is healthy.
         (1019, &[6, 7, 9, 11, 12, 13]),
         // A leader fails between its election and the first write.
@@ -114,7 +119,11 @@ fn report(
         "seed {}: the check `{check}` fails at {time:.1?}: {text}\n  {schedule}",
         schedule.seed
     );
-    println!("  scripts/suites/sim --real-nodes --seed {} --faults {numbers}", schedule.seed);
+    let option = variable::<String>("YAKT_SIM_BROKER_FAULTS").map_or("", |_| " --broker-faults");
+    println!(
+        "  scripts/suites/sim --real-nodes{option} --seed {} --faults {numbers}",
+        schedule.seed
+    );
 }
 
 /// Leaves out faults for as long as this check still fails: first large groups of them, and at last each single one.

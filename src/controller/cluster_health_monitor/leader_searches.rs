@@ -3,20 +3,21 @@
 use std::collections::BTreeMap;
 
 use super::AGE_MS_MAX;
-use crate::ids::{BrokerId, NO_BROKER};
+use crate::ids::BrokerId;
 use crate::rules::health::NodeReport;
 use crate::time_and_random::Ticks;
 
-/// When each broker last asked each voter. [`NO_BROKER`] stands for any broker: release 0.3.0 names none.
+/// Most pairs of a broker and a voter that are kept: far more than a cluster has.
+const SEARCHES_MAX: usize = 100_000;
+
+/// When each voter last reported a request of each broker.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LeaderSearches(BTreeMap<(BrokerId, BrokerId), Ticks>);
 
 impl LeaderSearches {
     pub(super) fn note_report(&mut self, report: &NodeReport, now: Ticks) {
-        let is_unnamed = report.has_answered_fetch && report.searching_brokers.is_empty();
-        let brokers = report.searching_brokers.iter().map(|id| BrokerId(*id));
-        for broker in brokers.chain(is_unnamed.then_some(NO_BROKER)) {
-            self.0.insert((broker, BrokerId(report.condition.node_id)), now);
+        for id in report.searching_brokers.iter().take(SEARCHES_MAX - self.0.len()) {
+            self.0.insert((BrokerId(*id), BrokerId(report.condition.node_id)), now);
         }
     }
 
@@ -28,10 +29,9 @@ impl LeaderSearches {
         self.0.is_empty()
     }
 
-    /// The voters that this broker has asked after this time.
-    pub(crate) fn voters_asked_by(&self, broker: BrokerId, since: Ticks) -> Vec<BrokerId> {
-        let searches_of = |id| self.0.range((id, BrokerId(0))..=(id, BrokerId(i32::MAX)));
-        let searches = searches_of(broker).chain(searches_of(NO_BROKER));
-        searches.filter(|(_, time)| **time > since).map(|((_, voter), _)| *voter).collect()
+    /// The voters that have reported this broker after this time, and when they last did.
+    pub(crate) fn voters_asked_by(&self, id: BrokerId, since: Ticks) -> BTreeMap<BrokerId, Ticks> {
+        let searches = self.0.range((id, BrokerId(0))..=(id, BrokerId(i32::MAX)));
+        searches.filter(|(_, at)| **at > since).map(|((_, voter), at)| (*voter, *at)).collect()
     }
 }

@@ -103,7 +103,7 @@ impl LeadershipDriver {
     pub(crate) fn accepts_succession(&self) -> bool {
         let identities = &self.0.latencies.identities;
         identities.may_lead(identities.local_key().node_id)
-            && !lock(&self.0.machine).stands_back(Instant::now())
+            && lock(&self.0.machine).accepts_succession(Instant::now())
     }
 
     /// Transfers leadership before a shutdown, and waits for the next term. A shutdown goes on without a successor.

@@ -89,8 +89,9 @@ pub(super) fn update(
     if let Some(observation) = report(FindingKind::SlowLink, "", slow_link) {
         tracing::warn!("a link of this node drops data: {observation}");
     }
-    let unreached = recent_reasons().find(|it| matches!(it, ResignReason::UnreachedByBrokers(_)));
-    report(FindingKind::SlowLink, "brokers", unreached.map(|reason| reason.text().to_owned()));
+    let unreached = recent_reasons().find(|reason| reason.is_about_brokers());
+    let text = "it has resigned because most brokers made no progress on their link to it";
+    report(FindingKind::SlowLink, "brokers", unreached.map(|_| text.to_owned()));
 
     let metrics = sync_times.metrics();
     metrics.sync_running_ms.set(running_time.as_millis() as i64);

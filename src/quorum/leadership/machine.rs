@@ -4,7 +4,8 @@
 //! 2. A leader sends heartbeats only while it makes progress ([`TermProgress::failure`]). Without progress it resigns, also if it
 //!    knows no successor: the others may reach each other.
 //! 3. A leader that makes progress resigns only on request, and only for a successor that can be elected.
-//! 4. A node that has failed as the leader campaigns after all others for a while, and declines to be a successor.
+//! 4. A node that has failed as the leader campaigns after all others for a while. It declines to be a successor, unless it has
+//!    resigned for brokers: they may reach the next leader even less.
 //! 5. A node that resigns again for the same reason waits longer, because the last change has not helped.
 //!
 //! openraft cannot cancel a resignation: the leader accepts no more entries in its term. If nobody else is elected, it ends that term
@@ -29,8 +30,11 @@ const STEP_INTERVAL: Duration = Duration::from_millis(100);
 const SHUTDOWN_STEP_INTERVAL: Duration = Duration::from_millis(2);
 /// So many resignations are remembered.
 const RESIGNATIONS_MAX: usize = 16;
-/// A new leader fences dead brokers later. So a node resigns because of brokers at most so often within [`TimeLimits::memory`].
-const BROKER_RESIGNATIONS_MAX: u32 = 2;
+/// A node leads for so many broker sessions before it resigns for brokers, by the number of times that it has lately done so. Each
+/// election restarts the sessions, so only a leader that stays fences dead brokers.
+const SESSIONS_BEFORE_RESIGNATION: [u32; 4] = [0, 0, 2, 4];
+/// Those resignations count for so many sessions.
+const REMEMBERED_SESSIONS: u32 = 32;
 
 /// What happens between two steps.
 #[derive(Clone, Debug)]
@@ -137,7 +141,7 @@ impl ResignReason {
             Self::NoMajority => "no majority of the voters responds",
             Self::SlowDisk => "its disk is much slower than those of the other voters",
             Self::StuckEntries => "its entries do not reach a majority of the voters",
-            Self::UnreachedByBrokers(_) => "brokers reach other controllers, but not this one",
+            Self::UnreachedByBrokers(_) => "most brokers reach other controllers, but not this one",
             Self::UnreachedByVoters => "no other controller can connect to it",
             Self::DifferentState => "its state differs from that of the other voters",
             Self::ControllerStuck => "it cannot confirm its leadership",
@@ -145,7 +149,7 @@ impl ResignReason {
         }
     }
 
-    fn is_about_brokers(&self) -> bool {
+    pub(super) fn is_about_brokers(&self) -> bool {
         matches!(self, Self::UnreachedByBrokers(_))
     }
 }
@@ -207,9 +211,8 @@ impl LeadershipMachine {
         }
     }
 
-    /// Whether this node has lately failed as the leader.
-    pub(super) fn stands_back(&self, now: Instant) -> bool {
-        self.recent_resignations(self.limits.stand_back, now).next().is_some()
+    pub(super) fn accepts_succession(&self, now: Instant) -> bool {
+        self.recent_resignations(self.limits.stand_back, now).all(ResignReason::is_about_brokers)
     }
 
     /// The reasons for which this node has resigned within this time, the newest first.
@@ -277,7 +280,7 @@ impl LeadershipMachine {
             start: self.lease.election_start(&self.limits),
             election_time_min: if has_crashed { Duration::ZERO } else { self.limits.lease / 2 },
         };
-        if self.stands_back(now) {
+        if self.recent_resignations(self.limits.stand_back, now).next().is_some() {
             turns.start += self.limits.lease + self.limits.turn * turns.voter_count;
         }
         turns
@@ -337,10 +340,8 @@ impl LeadershipMachine {
         now: Instant,
     ) -> Option<(ResignReason, u64)> {
         let limits = &self.limits;
-        let count = |is_counted: fn(&ResignReason) -> bool| {
-            self.recent_resignations(limits.memory, now).filter(|it| is_counted(it)).count() as u32
-        };
-        let stall_count = count(|reason| *reason == ResignReason::StuckEntries);
+        let reasons = self.recent_resignations(limits.memory, now);
+        let stall_count = reasons.filter(|it| **it == ResignReason::StuckEntries).count() as u32;
         if let Some(reason) = term.progress.failure(quorum, stall_count, limits, now) {
             return Some((reason, quorum.likeliest_successor(limits)?));
         }
@@ -350,9 +351,13 @@ impl LeadershipMachine {
         let (reason, _) = term.request.as_ref()?;
         let successor = match reason {
             ResignReason::Shutdown => quorum.electable_voter(quorum.last_index, |_| true),
-            ResignReason::UnreachedByBrokers(voters) => quorum
-                .electable_voter(quorum.commit_index, |id| voters.contains(&id))
-                .filter(|_| count(ResignReason::is_about_brokers) < BROKER_RESIGNATIONS_MAX),
+            ResignReason::UnreachedByBrokers(voters) => {
+                let reasons = self.recent_resignations(limits.session * REMEMBERED_SESSIONS, now);
+                let count = reasons.filter(|reason| reason.is_about_brokers()).count();
+                let sessions = SESSIONS_BEFORE_RESIGNATION.into_iter().take(count + 1).max()?;
+                let is_due = now - term.elected_at >= limits.session * sessions;
+                quorum.electable_voter(quorum.commit_index, |id| is_due && voters.contains(&id))
+            }
             _ => quorum.electable_voter(quorum.commit_index, |_| true),
         };
         Some((reason.clone(), successor?))

@@ -39,6 +39,8 @@ pub(super) struct TimeLimits {
     pub(super) succession: Duration,
     /// 8 s: a leader resigns if entries wait and no voter acknowledges anything, whatever the cause.
     pub(super) standstill: Duration,
+    /// 9 s: a new leader fences the brokers that it has not heard.
+    pub(super) session: Duration,
     /// 1 minute: a node that has failed as the leader asks for votes after all others.
     pub(super) stand_back: Duration,
     /// 5 minutes: a node remembers its resignations, and the leaders that it has lost.
@@ -69,6 +71,7 @@ impl TimeLimits {
             contact: fetch_timeout * 3 / 2,
             succession: silence * 3 + round * 2,
             standstill: silence * 8 + round,
+            session: Duration::from_millis(settings.broker_session_timeout_ms.unsigned_abs()),
             stand_back: Duration::from_secs(60),
             memory: Duration::from_secs(300),
         }

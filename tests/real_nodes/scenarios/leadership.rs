@@ -180,23 +180,6 @@ fn large_write_succeeds_if_all_links_are_thin() {
 }
 
 #[test]
-fn leadership_does_not_stay_with_a_node_that_brokers_cannot_reach() {
-    for broker_count in 1..=3 {
-        simulate_with_checks(Setup::voters(3), async |cluster| {
-            let unreached_node = cluster.last_leader();
-            cluster.begin(Cut.at(Scope::Brokers(Role::Leader, broker_count)));
-            sleep(seconds(10)).await;
-            for _ in 0..2 {
-                assert_ne!(cluster.last_leader(), unreached_node);
-                cluster.inject(Stop.at(LEADER), seconds(2)).await;
-                sleep(seconds(12)).await;
-            }
-            assert_eq!(world::logged_lines("is fenced"), [""; 0]);
-        });
-    }
-}
-
-#[test]
 fn leader_whose_large_responses_reach_no_broker_hands_over() {
     simulate_with_checks(Setup::voters(3), async |cluster| {
         cluster.begin(LargePacketsDropped.at(Scope::Brokers(Role::Leader, 3)));

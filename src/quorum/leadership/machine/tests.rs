@@ -169,13 +169,24 @@ fn request_needs_a_successor_that_can_be_elected() {
 }
 
 #[test]
-fn node_resigns_twice_because_of_brokers() {
+fn node_leads_longer_before_it_resigns_for_brokers_again() {
     let mut test = TestMachine::leader();
-    let successors = [(); 3].map(|()| {
+    let seconds = [0, 0, 0, 0, 0, 300_000].map(|pause_ms| {
+        test.now_ms += pause_ms;
         test.win_election();
-        test.request(ResignReason::UnreachedByBrokers(vec![3]))
+        test.node.quorum.as_mut().unwrap().last_index = Some(8);
+        (1..100).find(|_| {
+            test.now_ms += 1_000;
+            let request = LeadershipEvent::Resign(ResignReason::UnreachedByBrokers(vec![3]));
+            test.machine.handle_event(request, test.now());
+            test.step().iter().any(|action| matches!(action, LeadershipAction::Resign { .. }))
+        })
     });
-    assert_eq!(successors, [Some(3), Some(3), None]);
+    assert_eq!(seconds, [1, 1, 18, 36, 36, 1].map(Some));
+    assert!(test.machine.accepts_succession(test.now()));
+    test.win_election();
+    test.resignation(drop_entries).unwrap();
+    assert!(!test.machine.accepts_succession(test.now()));
 }
 
 #[test]
