@@ -158,10 +158,13 @@ impl Cluster {
                     .image
                     .partition(key.0, key.1)
                     .and_then(|it| it.to_owned().directory(broker.id));
+                let is_registered = (self.image.broker(broker.id))
+                    .is_some_and(|it| it.log_dirs.contains(&log.directory));
                 if is_at_issue(&broker.id) {
                     state.new_directories.push(broker.id);
-                } else if assigned
-                    .is_some_and(|it| [log.directory, directory::UNASSIGNED].contains(&it))
+                } else if is_registered
+                    && assigned
+                        .is_some_and(|it| [log.directory, directory::UNASSIGNED].contains(&it))
                 {
                     (log.is_replacement, log.is_moved) = (false, false);
                 }
