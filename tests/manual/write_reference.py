@@ -218,7 +218,9 @@ def metrics(node: SampleNode) -> str:
     ]
     head = ["| metric | type | labels | meaning |", "| --- | --- | --- | --- |"]
     rows = [*head]
-    own = sorted(it for it in kinds if not it.startswith("kafka_"))
+    # The sample node can have one of these for a while, as when a problem names its broker.
+    conditional = {row.split("`")[1] for row in CONDITIONAL_METRICS}
+    own = sorted(it for it in kinds if not it.startswith("kafka_") and it not in conditional)
     names = own + sorted(
         it for it in kinds if it.startswith("kafka_") and not re.search(r"_value$|_\d+thpercentile$", it)
     )
