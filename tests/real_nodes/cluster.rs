@@ -175,17 +175,21 @@ impl Cluster {
     /// Starts all nodes and the brokers, and waits until the brokers are unfenced and the directories of all voters are known.
     pub(super) async fn start_all(&self) {
         self.hosts().into_iter().for_each(|host| self.start(host));
-        for host in self.brokers() {
-            let process =
-                brokers::start(*host, self.setup.voter_count, Arc::clone(&self.observations));
-            self.broker_processes.borrow_mut().insert(*host, process);
-        }
+        self.start_brokers();
         wait_for("the cluster has formed", || {
             let observed = self.observed();
             let has_voters = self.initial_voters().all(|host| observed.is_known_voter(host));
             (has_voters && observed.unfenced_brokers.len() == self.setup.broker_count).then_some(())
         })
         .await;
+    }
+
+    pub(super) fn start_brokers(&self) {
+        for host in self.brokers() {
+            let process =
+                brokers::start(*host, self.setup.voter_count, Arc::clone(&self.observations));
+            self.broker_processes.borrow_mut().insert(*host, process);
+        }
     }
 
     /// Starts a node unless it runs.

@@ -27,6 +27,8 @@ pub(super) struct Observations {
     pub(super) directory_ids: BTreeMap<Host, Uuid>,
     /// The errors with which nodes have ended, if the scenario expects some.
     pub(super) exits: Option<Vec<(Host, String)>>,
+    /// An operator has begun another log of the cluster. The checks that compare nodes, or a node with the past, no longer apply.
+    pub(super) has_several_logs: bool,
     pub(super) leaders: BTreeMap<Epoch, Leader>,
     /// Each epoch that was the highest, with the time at which a node first had it.
     pub(super) epochs: BTreeMap<Epoch, Duration>,
@@ -71,7 +73,7 @@ impl Observations {
             return;
         }
         let leader = self.leaders.entry(quorum.epoch).or_insert(Leader { host, since: now }).host;
-        if leader != host {
+        if leader != host && !self.has_several_logs {
             world::fail("one leader", format_args!("{leader} and {host} lead in {}", quorum.epoch));
         }
         if self.leaders.last_key_value().is_some_and(|(epoch, _)| *epoch > quorum.epoch) {

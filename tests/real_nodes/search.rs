@@ -16,16 +16,49 @@ fn variable<T: std::str::FromStr>(name: &str) -> Option<T> {
     Some(text.parse().unwrap_or_else(|_| panic!("{name}={text} is not valid")))
 }
 
+/// What a search draws from a seed: a cluster, and numbered faults or steps.
+pub(super) trait SearchedSchedule: Clone + std::fmt::Display {
+    fn voter_count(&self) -> usize;
+    /// The numbers of its faults or steps. They stay the same in a reduced schedule.
+    fn numbers(&self) -> Vec<usize>;
+    fn retain(&mut self, is_kept: impl Fn(usize) -> bool);
+    fn simulate(&self) -> Outcome<()>;
+}
+
+impl SearchedSchedule for Schedule {
+    fn voter_count(&self) -> usize {
+        self.setup.voter_count
+    }
+
+    fn numbers(&self) -> Vec<usize> {
+        self.faults.iter().map(|fault| fault.number).collect()
+    }
+
+    fn retain(&mut self, is_kept: impl Fn(usize) -> bool) {
+        self.faults.retain(|fault| is_kept(fault.number));
+    }
+
+    fn simulate(&self) -> Outcome<()> {
+        self.run()
+    }
+}
+
 #[test]
 fn random_schedules_violate_no_check() {
+    match variable::<String>("YAKT_SIM_BROKER_FAULTS") {
+        Some(_) => search(" --broker-faults", Schedule::random_for_brokers),
+        None => search("", Schedule::random),
+    }
+}
+
+/// Runs the schedules that `draw` makes of the seeds. `option` selects them in `scripts/suites/sim`.
+pub(super) fn search<S: SearchedSchedule>(option: &str, draw: fn(u64) -> S) {
     let first_seed = variable("YAKT_SIM_SEED").unwrap_or(DEFAULT_SEEDS.0);
     let time_limit = variable("YAKT_SIM_SECONDS").map(Duration::from_secs);
     let seed_count = variable("YAKT_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS.1);
     let kept_faults: Option<String> = variable("YAKT_SIM_FAULTS");
     let voter_count: Option<usize> = variable("YAKT_SIM_VOTERS");
     let keeps_going = variable::<String>("YAKT_SIM_KEEP_GOING").is_some();
-    let has_broker_faults = variable::<String>("YAKT_SIM_BROKER_FAULTS").is_some();
-    let draw = if has_broker_faults { Schedule::random_for_brokers } else { Schedule::random };
     let started_at = monotonic_time();
     let (mut simulated_time, mut traffic_hash, mut failed_seeds) =
         (Duration::ZERO, 0_u64, Vec::new());
@@ -36,18 +69,16 @@ fn random_schedules_violate_no_check() {
     while time_limit
         .map_or(next_seed - first_seed < seed_count, |it| monotonic_time() - started_at < it)
     {
-        let mut schedule = draw(next_seed);
+        let (seed, mut schedule) = (next_seed, draw(next_seed));
         next_seed += 1;
-        if voter_count.is_some_and(|count| count != schedule.setup.voter_count) {
+        if voter_count.is_some_and(|count| count != schedule.voter_count()) {
             continue;
         }
         if let Some(numbers) = &kept_faults {
-            schedule
-                .faults
-                .retain(|it| numbers.split(',').any(|number| number == it.number.to_string()));
+            schedule.retain(|it| numbers.split(',').any(|number| number == it.to_string()));
         }
         let cpu_time_before = cpu_time();
-        let outcome = schedule.run();
+        let outcome = schedule.simulate();
         search_time += cpu_time() - cpu_time_before;
         simulated_time += outcome.simulated_time;
         traffic_hash = traffic_hash.rotate_left(1) ^ outcome.traffic_hash;
@@ -55,8 +86,12 @@ fn random_schedules_violate_no_check() {
             Ok(()) if kept_faults.is_some() => println!("{}", outcome.timeline),
             Ok(()) => {}
             Err(violation) => {
-                failed_seeds.push(schedule.seed);
-                report(schedule, outcome, &violation, kept_faults.is_none(), !keeps_going);
+                failed_seeds.push(seed);
+                let (schedule, outcome) = match kept_faults {
+                    None => reduce(schedule, outcome, violation.check),
+                    Some(_) => (schedule, outcome),
+                };
+                report(option, seed, &schedule, outcome, !keeps_going);
                 if !keeps_going {
                     break;
                 }
@@ -100,52 +135,40 @@ fn schedules_that_have_found_faults_violate_no_check() {
 }
 
 fn report(
-    mut schedule: Schedule,
-    mut outcome: Outcome<()>,
-    violation: &Violation,
-    should_reduce: bool,
+    option: &str,
+    seed: u64,
+    schedule: &impl SearchedSchedule,
+    outcome: Outcome<()>,
     has_timeline: bool,
 ) {
-    if should_reduce {
-        (schedule, outcome) = reduce(schedule, outcome, violation.check);
-    }
     let Violation { check, text, time } = outcome.result.expect_err("it fails");
     if has_timeline {
         println!("{}", outcome.timeline);
     }
-    let numbers: Vec<_> = schedule.faults.iter().map(|fault| fault.number.to_string()).collect();
+    let numbers: Vec<_> = schedule.numbers().iter().map(usize::to_string).collect();
     let numbers = if numbers.is_empty() { "none".to_owned() } else { numbers.join(",") };
-    println!(
-        "seed {}: the check `{check}` fails at {time:.1?}: {text}\n  {schedule}",
-        schedule.seed
-    );
-    let option = variable::<String>("YAKT_SIM_BROKER_FAULTS").map_or("", |_| " --broker-faults");
-    println!(
-        "  scripts/suites/sim --real-nodes{option} --seed {} --faults {numbers}",
-        schedule.seed
-    );
+    println!("seed {seed}: the check `{check}` fails at {time:.1?}: {text}\n  {schedule}");
+    println!("  scripts/suites/sim --real-nodes{option} --seed {seed} --faults {numbers}");
 }
 
 /// Leaves out faults for as long as this check still fails: first large groups of them, and at last each single one.
-fn reduce(
-    mut schedule: Schedule,
+fn reduce<S: SearchedSchedule>(
+    mut schedule: S,
     mut outcome: Outcome<()>,
     check: &str,
-) -> (Schedule, Outcome<()>) {
-    let mut group_size = schedule.faults.len().div_ceil(2);
+) -> (S, Outcome<()>) {
+    let mut group_size = schedule.numbers().len().div_ceil(2);
     while group_size > 0 {
-        let (count_before, mut index) = (schedule.faults.len(), 0);
-        while index < schedule.faults.len() {
+        let numbers = schedule.numbers();
+        for group in numbers.chunks(group_size) {
             let mut smaller = schedule.clone();
-            smaller.faults.drain(index..(index + group_size).min(schedule.faults.len()));
-            let smaller_outcome = smaller.run();
+            smaller.retain(|number| !group.contains(&number));
+            let smaller_outcome = smaller.simulate();
             if smaller_outcome.result.as_ref().is_err_and(|violation| violation.check == check) {
                 (schedule, outcome) = (smaller, smaller_outcome);
-            } else {
-                index += group_size;
             }
         }
-        if group_size > 1 || schedule.faults.len() == count_before {
+        if group_size > 1 || schedule.numbers() == numbers {
             group_size /= 2;
         }
     }
