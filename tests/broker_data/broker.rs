@@ -13,8 +13,9 @@ use yakt::image::Image;
 use super::cluster::{CLUSTER_ID, Cluster, HEARTBEAT_INTERVAL_MS};
 use super::disk::Disk;
 use super::file_changes::FileChange;
+use super::leadership::Leadership;
 use super::partition_log::PartitionLog;
-use super::replication::{Leadership, PartitionKey};
+use super::replication::PartitionKey;
 use super::requests;
 
 /// A broker repeats a request after this time if it gets no response, or if it waits to register or to stop.

@@ -2,23 +2,29 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use kafka_protocol::messages::assign_replicas_to_dirs_request::{
+    DirectoryData, PartitionData, TopicData,
+};
 use yakt::ids::{BrokerEpoch, BrokerId, Uuid};
+use yakt::image::Image;
 
-use super::cluster::BROKERS;
 use super::partition_log::PartitionLog;
-use super::replication::PartitionKey;
+use super::replication::{PartitionKey, partition_key};
 use super::requests;
 
-pub(super) struct Disk {
+/// It exceeds all broker ids, so that no two brokers get the same directory id.
+const DIRECTORY_ID_STEP: u128 = 100;
+
+pub(crate) struct Disk {
     directories: Vec<Directory>,
     /// The id of the next new directory.
     next_id: u128,
     /// The logs of all directories, also of a failed one.
-    pub(super) logs: BTreeMap<PartitionKey, PartitionLog>,
+    pub(crate) logs: BTreeMap<PartitionKey, PartitionLog>,
     /// The logs that were lost with a directory, and are not created again yet.
     lost_logs: BTreeSet<PartitionKey>,
     /// The epoch in the files of a clean shutdown.
-    pub(super) clean_shutdown_epoch: Option<BrokerEpoch>,
+    pub(crate) clean_shutdown_epoch: Option<BrokerEpoch>,
 }
 
 struct Directory {
@@ -28,14 +34,14 @@ struct Directory {
 
 /// A failed directory is usable again at the first start of the broker after `until_ms`.
 #[derive(Clone, Copy)]
-pub(super) struct DirectoryFailure {
-    pub(super) until_ms: i64,
+pub(crate) struct DirectoryFailure {
+    pub(crate) until_ms: i64,
     /// Whether an empty directory takes its place.
-    pub(super) is_replaced: bool,
+    pub(crate) is_replaced: bool,
 }
 
 impl Disk {
-    pub(super) fn new(broker: BrokerId, directory_count: usize) -> Self {
+    pub(crate) fn new(broker: BrokerId, directory_count: usize) -> Self {
         let mut disk = Self {
             directories: Vec::new(),
             next_id: requests::broker_directory_id(broker.0).as_u128(),
@@ -48,37 +54,37 @@ impl Disk {
     }
 
     /// The id of the first directory.
-    pub(super) fn id(&self) -> Uuid {
+    pub(crate) fn id(&self) -> Uuid {
         self.directories[0].id
     }
 
-    pub(super) fn online_directories(&self) -> Vec<Uuid> {
+    pub(crate) fn online_directories(&self) -> Vec<Uuid> {
         self.directories.iter().filter(|it| it.failure.is_none()).map(|it| it.id).collect()
     }
 
-    pub(super) fn failed_directories(&self) -> Vec<Uuid> {
+    pub(crate) fn failed_directories(&self) -> Vec<Uuid> {
         self.directories.iter().filter(|it| it.failure.is_some()).map(|it| it.id).collect()
     }
 
-    pub(super) fn has_failed_directory(&self) -> bool {
+    pub(crate) fn has_failed_directory(&self) -> bool {
         self.directories.iter().any(|it| it.failure.is_some())
     }
 
     /// The log of this partition, unless its directory has failed.
-    pub(super) fn online_log(&self, key: PartitionKey) -> Option<&PartitionLog> {
+    pub(crate) fn online_log(&self, key: PartitionKey) -> Option<&PartitionLog> {
         self.logs.get(&key).filter(|log| is_online(&self.directories, log))
     }
 
-    pub(super) fn online_log_mut(&mut self, key: PartitionKey) -> Option<&mut PartitionLog> {
+    pub(crate) fn online_log_mut(&mut self, key: PartitionKey) -> Option<&mut PartitionLog> {
         self.logs.get_mut(&key).filter(|log| is_online(&self.directories, log))
     }
 
-    pub(super) fn online_logs_mut(&mut self) -> impl Iterator<Item = &mut PartitionLog> {
+    pub(crate) fn online_logs_mut(&mut self) -> impl Iterator<Item = &mut PartitionLog> {
         self.logs.values_mut().filter(|log| is_online(&self.directories, log))
     }
 
     /// Creates the log unless it exists. The online directories take turns.
-    pub(super) fn create_log(&mut self, key: PartitionKey) {
+    pub(crate) fn create_log(&mut self, key: PartitionKey) {
         if !self.logs.contains_key(&key) {
             let directories = self.online_directories();
             let directory = directories[self.logs.len() % directories.len()];
@@ -86,13 +92,40 @@ impl Disk {
         }
     }
 
+    /// Creates the logs of this broker's new replicas, and deletes those that were reassigned. Returns the replicas whose directory
+    /// the broker has to report.
+    pub(crate) fn follow_assignments(&mut self, id: BrokerId, image: &Image) -> Vec<DirectoryData> {
+        let is_removed = |key: &PartitionKey| {
+            image
+                .partition(key.0, key.1)
+                .is_some_and(|partition| !partition.replicas().contains(&id))
+        };
+        self.logs.retain(|key, _| !is_removed(key));
+        let mut directories = Vec::new();
+        for partition in image.partitions_on_broker(id, Default::default()) {
+            self.create_log(partition_key(partition));
+            let Some(log) = self.online_log(partition_key(partition)) else { continue };
+            let position = partition.replicas().iter().position(|replica| *replica == id);
+            if position.is_some_and(|position| partition.directories()[position] != log.directory) {
+                let partitions =
+                    vec![PartitionData::default().with_partition_index(partition.index())];
+                let topic = TopicData::default()
+                    .with_topic_id(partition.topic_id())
+                    .with_partitions(partitions);
+                directories
+                    .push(DirectoryData::default().with_id(log.directory).with_topics(vec![topic]));
+            }
+        }
+        directories
+    }
+
     /// Replaces all directories by empty ones.
-    pub(super) fn replace(&mut self) {
+    pub(crate) fn replace(&mut self) {
         (0..self.directories.len()).for_each(|index| self.replace_directory(index));
     }
 
     /// Takes the last directory out of `log.dirs`. If it is the only one, a new one gets its file of the clean shutdown.
-    pub(super) fn retire_last_directory(&mut self, moves_replicas: bool) {
+    pub(crate) fn retire_last_directory(&mut self, moves_replicas: bool) {
         let old_id = self.directories.pop().expect("a broker has a directory").id;
         if self.directories.is_empty() {
             self.directories = vec![self.new_directory()];
@@ -104,21 +137,21 @@ impl Disk {
     }
 
     /// The next process creates the logs again, each in its assigned directory.
-    pub(super) fn delete_logs(&mut self) {
+    pub(crate) fn delete_logs(&mut self) {
         for log in self.logs.values_mut() {
             *log = PartitionLog::new(log.directory, log.has_new_directory());
         }
     }
 
     /// Each log loses this share of its unflushed records, unless the broker has shut down cleanly.
-    pub(super) fn lose_unflushed_data(&mut self, percent: usize, now_ms: i64) {
+    pub(crate) fn lose_unflushed_data(&mut self, percent: usize, now_ms: i64) {
         if self.clean_shutdown_epoch.is_none() {
             self.logs.values_mut().for_each(|log| log.lose_unflushed_records(percent, now_ms));
         }
     }
 
     /// One of several directories fails, unless another one has.
-    pub(super) fn fail_directory(&mut self, index: usize, failure: DirectoryFailure) {
+    pub(crate) fn fail_directory(&mut self, index: usize, failure: DirectoryFailure) {
         if self.directories.len() > 1 && !self.has_failed_directory() {
             self.directories[index].failure = Some(failure);
             self.clean_shutdown_epoch = None;
@@ -126,12 +159,12 @@ impl Disk {
     }
 
     /// Whether a restart would end the failure of a directory.
-    pub(super) fn is_repair_due(&self, now_ms: i64) -> bool {
+    pub(crate) fn is_repair_due(&self, now_ms: i64) -> bool {
         self.directories.iter().any(|it| it.failure.is_some_and(|it| it.until_ms <= now_ms))
     }
 
     /// The shutdown counts as clean only if all directories have the file.
-    pub(super) fn shut_down(&mut self, epoch: BrokerEpoch) {
+    pub(crate) fn shut_down(&mut self, epoch: BrokerEpoch) {
         for log in self.online_logs_mut() {
             log.checkpoint_start_offset();
             log.checkpoint_high_watermark();
@@ -140,7 +173,7 @@ impl Disk {
     }
 
     /// What happens to the directories before a process starts.
-    pub(super) fn repair(&mut self, now_ms: i64) {
+    pub(crate) fn repair(&mut self, now_ms: i64) {
         for index in 0..self.directories.len() {
             let failure = self.directories[index].failure.take_if(|it| it.until_ms <= now_ms);
             if failure.is_some_and(|failure| failure.is_replaced) {
@@ -164,7 +197,7 @@ impl Disk {
 
     fn new_directory(&mut self) -> Directory {
         let id = Uuid::from_u128(self.next_id);
-        self.next_id += BROKERS as u128;
+        self.next_id += DIRECTORY_ID_STEP;
         Directory { id, failure: None }
     }
 }

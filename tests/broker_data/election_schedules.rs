@@ -190,3 +190,40 @@ fn random_schedules_find_the_losses_of_the_highest_epoch_and_offset() {
     });
     assert!(is_found, "no schedule shows {missing:?}");
 }
+
+/// An election coincides with the report that the directory of Kafka's choice has failed.
+#[test]
+fn replica_in_a_failed_directory_wins_no_tie() {
+    let events = [
+        (4_500, Fault::CutFromPeers, 2, Target::Broker, 35_000),
+        (7_839, Fault::Crash, 1, Target::Broker, 20_000),
+        (15_653, Fault::DirectoryReplacement, 2, Target::Broker, 20_000),
+        (17_639, Fault::Crash, 2, Target::Leader, 12_000),
+        (27_058, Fault::DirectoryFailure, 0, Target::Leader, 20_000),
+        (28_643, Fault::DirectoryFailure, 1, Target::Leader, 5_000),
+        (36_536, Fault::DirectoryFailure, 2, Target::Leader, 50_000),
+    ];
+    let event = |(at_ms, fault, broker, target, duration_ms)| FaultEvent {
+        at_ms,
+        fault,
+        broker,
+        target,
+        duration_ms,
+    };
+    let schedule = Schedule {
+        replay_option: "--seed",
+        seed: 0,
+        topics: &ELECTION_TOPICS,
+        events: events.map(event).into(),
+        has_elr: true,
+        can_query: true,
+        replays_early: true,
+        has_pauses: true,
+        retention_ms: Some(3_564),
+        operator_delay_ms: Some(3_142),
+        directory_count: 2,
+        heartbeat_phases_ms: [1_693, 108, 950, 1_018],
+    };
+    let counts = Cluster::run_and_check(&schedule, Variant::Product).checks.election_counts;
+    assert!(counts.compared > 0, "{counts:?}");
+}

@@ -7,28 +7,28 @@ use std::fmt;
 use yakt::ids::{Epoch, Uuid};
 
 /// The operating system has written a record to the disk after this time.
-pub(super) const FLUSH_MS_MAX: i64 = 35_000;
+pub(crate) const FLUSH_MS_MAX: i64 = 35_000;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct LogRecord {
-    pub(super) epoch: Epoch,
+pub(crate) struct LogRecord {
+    pub(crate) epoch: Epoch,
     /// A number that no other record has.
-    pub(super) id: usize,
+    pub(crate) id: usize,
     /// When this replica has appended it.
-    pub(super) appended_at_ms: i64,
+    pub(crate) appended_at_ms: i64,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct PartitionLog {
-    pub(super) directory: Uuid,
+pub(crate) struct PartitionLog {
+    pub(crate) directory: Uuid,
     /// Whether it replaces a log that was lost with its directory, and has not led or fetched yet.
-    pub(super) is_replacement: bool,
+    pub(crate) is_replacement: bool,
     /// Whether an operator has moved it to another directory, and it has not led or fetched yet.
-    pub(super) is_moved: bool,
+    pub(crate) is_moved: bool,
     /// The record of each offset.
-    pub(super) records: Vec<LogRecord>,
-    pub(super) start_offset: usize,
-    pub(super) high_watermark: usize,
+    pub(crate) records: Vec<LogRecord>,
+    pub(crate) start_offset: usize,
+    pub(crate) high_watermark: usize,
     /// The base offset of the first segment. The records before it are no longer on the disk.
     first_segment_offset: usize,
     /// Leader epochs with their start offsets. Both ascend.
@@ -38,7 +38,7 @@ pub(super) struct PartitionLog {
 }
 
 /// The number of records at the start of both lists.
-pub(super) fn common_prefix_length(first: &[LogRecord], second: &[LogRecord]) -> usize {
+pub(crate) fn common_prefix_length(first: &[LogRecord], second: &[LogRecord]) -> usize {
     // Logs that have the same record at one offset have the same records before it.
     (0..first.len().min(second.len()))
         .rfind(|offset| first[*offset].id == second[*offset].id)
@@ -46,25 +46,25 @@ pub(super) fn common_prefix_length(first: &[LogRecord], second: &[LogRecord]) ->
 }
 
 impl PartitionLog {
-    pub(super) fn new(directory: Uuid, is_replacement: bool) -> Self {
+    pub(crate) fn new(directory: Uuid, is_replacement: bool) -> Self {
         Self { directory, is_replacement, ..Self::default() }
     }
 
-    pub(super) fn has_new_directory(&self) -> bool {
+    pub(crate) fn has_new_directory(&self) -> bool {
         self.is_replacement || self.is_moved
     }
 
-    pub(super) fn end_offset(&self) -> usize {
+    pub(crate) fn end_offset(&self) -> usize {
         self.records.len()
     }
 
     /// Whether a consumer finds no record in it.
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.start_offset == self.end_offset()
     }
 
     /// The records that a consumer can read from this log, and not from the other one.
-    pub(super) fn records_missing_in<'a>(
+    pub(crate) fn records_missing_in<'a>(
         &'a self,
         other: &Self,
     ) -> impl Iterator<Item = &'a LogRecord> + use<'a> {
@@ -74,21 +74,21 @@ impl PartitionLog {
     }
 
     /// Whether it has or had all records of the other log.
-    pub(super) fn continues(&self, other: &Self) -> bool {
+    pub(crate) fn continues(&self, other: &Self) -> bool {
         common_prefix_length(&self.records, &other.records) == other.end_offset()
     }
 
-    pub(super) fn latest_epoch(&self) -> Option<Epoch> {
+    pub(crate) fn latest_epoch(&self) -> Option<Epoch> {
         self.epochs.last().map(|(epoch, _)| *epoch)
     }
 
     /// Where the cache begins. After a crash, the log can begin before that.
-    pub(super) fn first_offset_with_epoch(&self) -> Option<usize> {
+    pub(crate) fn first_offset_with_epoch(&self) -> Option<usize> {
         self.epochs.first().map(|(_, start)| *start)
     }
 
     /// The epoch that ListOffsets returns with the log start offset.
-    pub(super) fn epoch_at_start(&self) -> Option<Epoch> {
+    pub(crate) fn epoch_at_start(&self) -> Option<Epoch> {
         self.epochs
             .first()
             .filter(|(_, start)| *start <= self.start_offset)
@@ -97,7 +97,7 @@ impl PartitionLog {
 
     /// The highest epoch of the cache up to this one, and where it ends (`LeaderEpochFileCache.endOffsetFor`). `None` if the
     /// cache has neither this epoch nor a later one.
-    pub(super) fn end_offset_for(&self, epoch: Epoch) -> Option<(Epoch, usize)> {
+    pub(crate) fn end_offset_for(&self, epoch: Epoch) -> Option<(Epoch, usize)> {
         if self.latest_epoch() == Some(epoch) {
             return Some((epoch, self.end_offset()));
         }
@@ -107,7 +107,7 @@ impl PartitionLog {
     }
 
     /// Begins an epoch at the end of the log. It replaces an epoch without records.
-    pub(super) fn assign_epoch(&mut self, epoch: Epoch) {
+    pub(crate) fn assign_epoch(&mut self, epoch: Epoch) {
         if self.latest_epoch() != Some(epoch) {
             let offset = self.end_offset();
             self.epochs.retain(|(cached, start)| *cached < epoch && *start < offset);
@@ -115,13 +115,13 @@ impl PartitionLog {
         }
     }
 
-    pub(super) fn append(&mut self, record: LogRecord) {
+    pub(crate) fn append(&mut self, record: LogRecord) {
         self.assign_epoch(record.epoch);
         self.records.push(record);
     }
 
     /// One Fetch of a follower. It gets the records that the leader has appended up to `visible_until_ms`.
-    pub(super) fn fetch_from(&mut self, leader: &Self, visible_until_ms: i64, now_ms: i64) {
+    pub(crate) fn fetch_from(&mut self, leader: &Self, visible_until_ms: i64, now_ms: i64) {
         (self.is_replacement, self.is_moved) = (false, false);
         let common_length = common_prefix_length(&self.records, &leader.records);
         let has_unknown_epoch = self.latest_epoch().is_some_and(|epoch| {
@@ -147,7 +147,7 @@ impl PartitionLog {
     }
 
     /// Deletes the records below this offset, but none above the high watermark. Their segment stays on the disk.
-    pub(super) fn advance_start_offset(&mut self, offset: usize) {
+    pub(crate) fn advance_start_offset(&mut self, offset: usize) {
         let offset = offset.min(self.high_watermark);
         if offset > self.start_offset {
             self.start_offset = offset;
@@ -156,21 +156,21 @@ impl PartitionLog {
     }
 
     /// Deletes the segments below this offset, but none above the high watermark.
-    pub(super) fn delete_segments(&mut self, offset: usize) {
+    pub(crate) fn delete_segments(&mut self, offset: usize) {
         self.advance_start_offset(offset);
         self.first_segment_offset = self.first_segment_offset.max(offset.min(self.start_offset));
     }
 
-    pub(super) fn checkpoint_start_offset(&mut self) {
+    pub(crate) fn checkpoint_start_offset(&mut self) {
         self.checkpointed_start_offset = self.start_offset;
     }
 
-    pub(super) fn checkpoint_high_watermark(&mut self) {
+    pub(crate) fn checkpoint_high_watermark(&mut self) {
         self.checkpointed_high_watermark = self.high_watermark;
     }
 
     /// Loses this share of the records that may be unflushed.
-    pub(super) fn lose_unflushed_records(&mut self, percent: usize, now_ms: i64) {
+    pub(crate) fn lose_unflushed_records(&mut self, percent: usize, now_ms: i64) {
         let is_young = |record: &&LogRecord| now_ms - record.appended_at_ms < FLUSH_MS_MAX;
         let on_disk = &self.records[self.durable_start_offset()..];
         let lost_count =
@@ -180,7 +180,7 @@ impl PartitionLog {
     }
 
     /// Keeps only what the next process finds: the checkpoints, and the epochs that have records.
-    pub(super) fn reload(&mut self) {
+    pub(crate) fn reload(&mut self) {
         let end_offset = self.end_offset();
         self.epochs.retain(|(_, start)| *start < end_offset);
         self.start_offset = self.durable_start_offset();

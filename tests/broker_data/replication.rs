@@ -3,21 +3,18 @@
 //! fetched, which may be old.
 
 use kafka_protocol::messages::AssignReplicasToDirsRequest;
-use kafka_protocol::messages::assign_replicas_to_dirs_request::{
-    DirectoryData, PartitionData, TopicData,
-};
 use yakt::api::erase;
 use yakt::ids::{BrokerId, PartitionIndex, TopicId};
-use yakt::image::{Image, Partition, PartitionView};
+use yakt::image::{Image, PartitionView};
 
 use super::cluster::{BROKERS, Cluster, ROUND_MS};
+use super::leadership::Leadership;
 use super::partition_log::PartitionLog;
 use super::requests::alter_partition_request;
 use super::topics::TopicSpec;
 
-/// Kafka's defaults: `replica.lag.time.max.ms`, `replica.high.watermark.checkpoint.interval.ms`,
+/// Kafka's defaults: `replica.high.watermark.checkpoint.interval.ms`,
 /// `log.flush.start.offset.checkpoint.interval.ms`, `log.retention.check.interval.ms` and `log.initial.task.delay.ms`.
-const REPLICA_LAG_MS_MAX: i64 = 30_000;
 const HIGH_WATERMARK_CHECKPOINT_MS: i64 = 5_000;
 const START_OFFSET_CHECKPOINT_MS: i64 = 60_000;
 const RETENTION_CHECK_MS: i64 = 300_000;
@@ -25,48 +22,10 @@ const INITIAL_TASK_DELAY_MS: i64 = 30_000;
 /// With a short retention time, brokers check it this often.
 const FREQUENT_RETENTION_CHECK_MS: i64 = 4_000;
 
-pub(super) type PartitionKey = (TopicId, PartitionIndex);
+pub(crate) type PartitionKey = (TopicId, PartitionIndex);
 
-/// What a leader keeps in memory for one leader epoch.
-pub(super) struct Leadership {
-    /// From the metadata or from the response to AlterPartition, whichever is newer.
-    partition: Partition,
-    epoch_start_offset: usize,
-    /// The offset up to which it has acknowledged records.
-    acknowledged_offset: usize,
-    followers: [FollowerState; BROKERS],
-}
-
-#[derive(Clone, Copy)]
-struct FollowerState {
-    end_offset: Option<usize>,
-    fetched_at_ms: Option<i64>,
-    caught_up_at_ms: i64,
-}
-
-pub(super) fn partition_key(partition: PartitionView<'_>) -> PartitionKey {
+pub(crate) fn partition_key(partition: PartitionView<'_>) -> PartitionKey {
     (partition.topic_id(), partition.index())
-}
-
-impl Leadership {
-    fn begin(partition: PartitionView<'_>, log: &mut PartitionLog, now_ms: i64) -> Self {
-        log.assign_epoch(partition.leader_epoch());
-        (log.is_replacement, log.is_moved) = (false, false);
-        let follower =
-            FollowerState { end_offset: None, fetched_at_ms: None, caught_up_at_ms: now_ms };
-        Self {
-            partition: partition.to_owned(),
-            epoch_start_offset: log.end_offset(),
-            acknowledged_offset: 0,
-            followers: [follower; BROKERS],
-        }
-    }
-
-    /// The end of this replica's log, if it has fetched in this round.
-    fn fetched_offset(&self, replica: BrokerId, now_ms: i64) -> Option<usize> {
-        let follower = self.followers[replica.0 as usize];
-        follower.end_offset.filter(|_| follower.fetched_at_ms == Some(now_ms))
-    }
 }
 
 impl Cluster {
@@ -96,8 +55,7 @@ impl Cluster {
         self.complete_deletions();
     }
 
-    /// Creates the logs of new replicas, and deletes those that were reassigned. The logs of a deleted topic stay until
-    /// it is restored.
+    /// Makes the disk follow this metadata. The logs of a deleted topic stay until it is restored.
     pub(super) fn apply_assignments(&mut self, index: usize, image: &Image) {
         let broker = &mut self.brokers[index];
         let Some(process) =
@@ -106,27 +64,7 @@ impl Cluster {
             return;
         };
         let id = broker.id;
-        let is_removed = |key: &PartitionKey| {
-            image
-                .partition(key.0, key.1)
-                .is_some_and(|partition| !partition.replicas().contains(&id))
-        };
-        broker.disk.logs.retain(|key, _| !is_removed(key));
-        let mut directories = Vec::new();
-        for partition in image.partitions_on_broker(id, Default::default()) {
-            broker.disk.create_log(partition_key(partition));
-            let Some(log) = broker.disk.online_log(partition_key(partition)) else { continue };
-            let position = partition.replicas().iter().position(|replica| *replica == id);
-            if position.is_some_and(|position| partition.directories()[position] != log.directory) {
-                let partitions =
-                    vec![PartitionData::default().with_partition_index(partition.index())];
-                let topic = TopicData::default()
-                    .with_topic_id(partition.topic_id())
-                    .with_partitions(partitions);
-                directories
-                    .push(DirectoryData::default().with_id(log.directory).with_topics(vec![topic]));
-            }
-        }
+        let directories = broker.disk.follow_assignments(id, image);
         if directories.is_empty() {
             process.applied_offset = image.end_offset();
         } else if broker.reaches_controller(self.now_ms) {
@@ -182,31 +120,27 @@ impl Cluster {
         }
         let broker = &mut self.brokers[leader];
         let mut log = std::mem::take(broker.disk.logs.get_mut(&key).expect("the log is online"));
-        let mut leadership = (broker.leaderships.remove(&key))
-            .filter(|leadership| leadership.partition.leader_epoch == epoch)
-            .unwrap_or_else(|| Leadership::begin(view, &mut log, self.now_ms));
-        if view.partition_epoch() > leadership.partition.partition_epoch {
-            leadership.partition = view.to_owned();
-        }
+        let earlier = broker.leaderships.remove(&key);
+        let mut leadership = Leadership::resume(earlier, view, &mut log, BROKERS, self.now_ms);
         if let Some(record) = self.produce(key, epoch) {
             log.append(record);
         }
-        for replica in &leadership.partition.replicas {
+        for replica in leadership.partition.replicas.clone() {
             let index = replica.0 as usize;
-            let state = &mut leadership.followers[index];
             if index == leader {
-                *state = FollowerState {
-                    end_offset: Some(log.end_offset()),
-                    fetched_at_ms: Some(self.now_ms),
-                    caught_up_at_ms: self.now_ms,
-                };
+                leadership.note_fetch(replica, &log, 0, self.now_ms);
             } else if images[index].as_ref().is_some_and(is_in_epoch)
                 && self.brokers[leader].cut_off_until_ms <= self.now_ms
             {
-                self.run_follower(index, key, &log, state);
+                self.run_follower(index, key, &log, &mut leadership);
             }
         }
-        self.acknowledge_records(&mut leadership, &mut log, TopicSpec::of(view).min_isr);
+        if let Some(offsets) =
+            leadership.acknowledge(&mut log, TopicSpec::of(view).min_isr, self.now_ms)
+        {
+            self.checks.acknowledge_records(&leadership.partition, &log.records[..offsets.end]);
+            self.clients.acknowledge(&log.records[offsets], epoch);
+        }
         if self.brokers[leader].reaches_controller(self.now_ms) {
             self.change_isr(leader, &mut leadership, &log);
         }
@@ -219,7 +153,7 @@ impl Cluster {
         index: usize,
         key: PartitionKey,
         leader_log: &PartitionLog,
-        state: &mut FollowerState,
+        leadership: &mut Leadership,
     ) {
         let (broker, now_ms) = (&mut self.brokers[index], self.now_ms);
         let lag_ms = if broker.lags_until_ms > now_ms { broker.lag_ms } else { 0 };
@@ -227,63 +161,16 @@ impl Cluster {
         let Some(log) = broker.disk.online_log_mut(key).filter(|_| is_connected) else { return };
         log.fetch_from(leader_log, now_ms - lag_ms, now_ms);
         let is_caught_up = log.end_offset() == leader_log.end_offset();
-        *state = FollowerState {
-            end_offset: Some(log.end_offset()),
-            fetched_at_ms: Some(now_ms),
-            caught_up_at_ms: state
-                .caught_up_at_ms
-                .max(now_ms - if is_caught_up { 0 } else { lag_ms }),
-        };
+        leadership.note_fetch(broker.id, log, if is_caught_up { 0 } else { lag_ms }, now_ms);
     }
 
-    /// The high watermark advances only while the ISR has its minimum size.
-    fn acknowledge_records(
-        &mut self,
-        leadership: &mut Leadership,
-        log: &mut PartitionLog,
-        min_isr: usize,
-    ) {
-        let partition = &leadership.partition;
-        let offsets = partition.isr.iter().map(|id| leadership.fetched_offset(*id, self.now_ms));
-        let has_min_isr = partition.isr.len() >= min_isr.min(partition.replicas.len());
-        let Some(offset) = offsets.min().flatten().filter(|_| has_min_isr) else { return };
-        log.high_watermark = log.high_watermark.max(offset);
-        if offset > leadership.acknowledged_offset {
-            let new_records = &log.records[leadership.acknowledged_offset..offset];
-            self.clients.acknowledge(new_records, partition.leader_epoch);
-            self.checks.acknowledge_records(partition, &log.records[..offset]);
-            leadership.acknowledged_offset = offset;
-        }
-    }
-
-    /// Removes followers that lag, and adds those that have caught up. A leader that recovers from an unclean election first
-    /// reports that it has recovered.
     fn change_isr(&mut self, leader: usize, leadership: &mut Leadership, log: &PartitionLog) {
         let partition = &leadership.partition;
-        let is_lagging = |replica: &BrokerId| {
-            let follower = leadership.followers[replica.0 as usize];
-            follower.end_offset != Some(log.end_offset())
-                && self.now_ms - follower.caught_up_at_ms > REPLICA_LAG_MS_MAX
-        };
-        let required_offset = log.high_watermark.max(leadership.epoch_start_offset);
-        let has_caught_up = |replica: &BrokerId| {
-            !partition.isr.contains(replica)
-                && leadership.fetched_offset(*replica, self.now_ms) >= Some(required_offset)
-        };
         let is_eligible = |replica: &BrokerId| {
             let registration = self.image.broker(*replica).filter(|broker| broker.is_active());
             registration.is_some_and(|broker| broker.epoch == self.broker_epoch(replica.0 as usize))
         };
-        let mut joining = partition.replicas.iter().copied().filter(has_caught_up);
-        let isr: Vec<BrokerId> = if partition.isr.iter().any(is_lagging) {
-            partition.isr.iter().copied().filter(|replica| !is_lagging(replica)).collect()
-        } else if partition.recovering && joining.next().is_some() {
-            partition.isr.clone()
-        } else if joining.clone().any(|replica| is_eligible(&replica)) {
-            partition.isr.iter().copied().chain(joining.filter(is_eligible)).collect()
-        } else {
-            return;
-        };
+        let Some(isr) = leadership.wanted_isr(log, is_eligible, self.now_ms) else { return };
         let (id, epoch) = (self.brokers[leader].id, self.broker_epoch(leader));
         let request = alter_partition_request(&self.image, partition, isr, id, epoch);
         self.checks.is_leader_changing_isr = true;

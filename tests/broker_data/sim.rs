@@ -1,7 +1,7 @@
 //! Simulates what brokers store, under several faults at once, and counts the acknowledged records that are lost.
 //!
 //! The controller is the real `QuorumController` with the real rules for crashes, moves and restores. Its proposals
-//! commit at once. The brokers are models with partition logs. Unlike the simulation of the quorum, this one keeps
+//! commit at once. The brokers are models with partition logs. The simulation keeps
 //! Kafka's times, because the order of fences depends on them. It is a module of the library's tests, because it
 //! uses items that are not public.
 //!
@@ -16,7 +16,8 @@
 //! | `broker` | a broker's host and process: registration, heartbeats, shutdown |
 //! | `disk` | its log directories |
 //! | `partition_log` | one log, with its leader epoch cache and checkpoints |
-//! | `replication` | leaders and followers: appends, fetches, acknowledgements, changes of the ISR |
+//! | `leadership` | a leader's rules for acknowledgements and changes of the ISR |
+//! | `replication` | the rounds of leaders and followers |
 //! | `clients` | producers, DeleteRecords and retention |
 //! | `connections` | what the controller sees of connections, as `wire/broker_watch.rs` reports it |
 //! | `log_queries` | the answers of brokers about their logs |
@@ -36,24 +37,25 @@ mod checks;
 mod clients;
 mod cluster;
 mod connections;
-mod disk;
+pub(crate) mod disk;
 mod election_checks;
 mod election_schedules;
 mod faults;
 mod file_changes;
 mod kafka_election;
+pub(crate) mod leadership;
 mod log_queries;
 mod maintenance;
 mod operator;
 mod oracle;
 mod outages;
-mod partition_log;
-mod replication;
+pub(crate) mod partition_log;
+pub(crate) mod replication;
 mod replication_factor;
 mod requested_elections;
 #[path = "../it/requests.rs"]
 #[expect(dead_code, reason = "the integration tests use the other requests")]
-mod requests;
+pub(crate) mod requests;
 mod schedule;
 mod topics;
 mod wait_checks;
