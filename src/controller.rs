@@ -147,8 +147,8 @@ pub enum QuorumEvent {
 /// A boxed future, for the few slow calls of [`RaftClient`].
 pub type BoxedFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// The controller's interface to the quorum. `quorum` implements it with openraft, the simulator with a log
-/// in memory. It exposes no openraft types.
+/// The controller's interface to the quorum. `quorum` implements it with openraft.
+/// It exposes no openraft types.
 pub trait RaftClient: Send + Sync + 'static {
     /// Proposes a batch without blocking. The log has the order of the calls. The result arrives as
     /// [`QuorumEvent::Outcome`].

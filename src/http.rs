@@ -481,6 +481,9 @@ pub struct HttpServer {
     shutdown_sender: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
     _worker: Worker,
+    /// The simulation calls it without a listener.
+    #[cfg(test)]
+    pub(crate) router: Router,
 }
 
 /// The thread that serves HTTP and nothing else, so that a slow response delays neither brokers nor
@@ -576,5 +579,12 @@ pub async fn start(
             shutdown.clone(),
         )));
     }
-    Ok(HttpServer { addresses, shutdown_sender, tasks, _worker: worker })
+    Ok(HttpServer {
+        addresses,
+        shutdown_sender,
+        tasks,
+        _worker: worker,
+        #[cfg(test)]
+        router,
+    })
 }

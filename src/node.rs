@@ -247,6 +247,11 @@ impl RunningNode {
         (self.quorum.clone(), self.state_receiver.clone())
     }
 
+    #[cfg(test)]
+    pub(crate) fn http_server(&self) -> &HttpServer {
+        &self.http_server
+    }
+
     pub(crate) async fn stop(mut self) -> anyhow::Result<()> {
         if !self.quorum.leads_others() {
             tokio::join!(self.http_server.stop(), self.kafka_listeners.close_client_connections());

@@ -68,7 +68,7 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that tests and the simulator advance by hand.
+/// A clock that tests advance by hand.
 #[derive(Debug, Default)]
 pub struct ManualClock {
     now: AtomicI64,

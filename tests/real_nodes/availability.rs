@@ -9,8 +9,10 @@
 //! | `catch-up` | A voter that its leader reaches gets the log, and advances steadily, also on a thin link. |
 //! | `fencing` | A broker that runs and reaches a working leader is not fenced. Nor are most of several that lose only their link to the leader. |
 //! | `most brokers` | Most brokers do not stay fenced while they run and reach the same voter of a working majority. |
-//! | `dead broker` | With a working majority, a broker that is paused or reaches no node is fenced within that time limit and a session. |
+//! | `dead broker` | With a working majority, a broker that is paused, killed or reaches no node is fenced within that time limit and a session. |
 //! | `calm` | A leader stays if it belongs to a working majority and half of the brokers run and reach it, or if brokers only pause. |
+//! | `hanging leader` | A leader whose syncs hang is replaced within that time limit, if the others are a working majority. |
+//! | `isolated leader` | A leader that is cut off from all other nodes answers a write within [`ISOLATED_RESPONSE_TIME_MAX`]. |
 //! | `elections` | While nothing changes, elections become rare. |
 //! | `false health` | The status is not healthy after writes have failed for 10 seconds. |
 //! | `false alarm` | The status is healthy soon after the last fault. |
@@ -20,7 +22,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use tokio::time::{interval, sleep};
+use tokio::time::{interval, sleep, timeout};
 
 use super::clients::LARGE_PACKET_BYTES;
 use super::cluster::Cluster;
@@ -48,12 +50,15 @@ const SNAPSHOT_MEGABYTES_MAX: u32 = 4;
 const ELECTIONS_MAX: (usize, Duration) = (5, Duration::from_secs(30));
 /// The same time if links drop large packets. A leader cannot know whether another node would do better, so they try in turn.
 const ELECTION_TIME_WITHOUT_LARGE_PACKETS: Duration = Duration::from_secs(5);
+/// A leader notices the loss of its majority after three seconds, or up to six with slow disks or links.
+const ISOLATED_RESPONSE_TIME_MAX: Duration = Duration::from_millis(7_300);
 const FALSE_HEALTH_TIME: Duration = Duration::from_secs(10);
 /// A write succeeds within this time after a healthy status.
 const NEXT_WRITE_TIME: Duration = Duration::from_secs(4);
 const FALSE_ALARM_TIME: Duration = Duration::from_secs(90);
 /// These problems count what has happened in the last minutes.
-const PROBLEMS_OF_THE_PAST: [&str; 2] = ["frequent_elections", "flapping_brokers"];
+const PROBLEMS_OF_THE_PAST: [&str; 3] =
+    ["frequent_elections", "flapping_brokers", "unclean_elections"];
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(500);
 const STATUS_INTERVAL: Duration = Duration::from_secs(2);
@@ -98,7 +103,12 @@ pub(super) async fn watch(cluster: &Cluster) {
             checks.check_all();
         }
     };
-    tokio::join!(check, keep_writing(cluster), check_false_health(cluster));
+    tokio::join!(
+        check,
+        keep_writing(cluster),
+        check_false_health(cluster),
+        check_isolated_leader(cluster)
+    );
 }
 
 /// Writes to each node in turn, whether earlier writes have a response or not.
@@ -108,6 +118,32 @@ async fn keep_writing(cluster: &Cluster) {
         let bytes = if number % 7 < 2 { LARGE_PACKET_BYTES } else { 0 };
         cluster.clients.write(nodes[number % nodes.len()], bytes);
         sleep(WRITE_INTERVAL).await;
+    }
+}
+
+async fn check_isolated_leader(cluster: &Cluster) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let (leader, sent_at) = (cluster.last_leader(), world::elapsed());
+        let is_cut = |from, to| world::with(|it| it.network.link(from, to).is_cut);
+        let is_isolated = || {
+            let others = cluster.hosts().into_iter().filter(|it| *it != leader);
+            others.map(|it| is_cut(leader, it) && is_cut(it, leader)).min() == Some(true)
+                && cluster.observed().voters.len() > 1
+                && cluster.process_of(leader, |it| it.process.is_running()) == Some(true)
+        };
+        let Some(epoch) =
+            cluster.state(leader).filter(|it| it.quorum.active).map(|it| it.quorum.epoch)
+        else {
+            continue;
+        };
+        if is_isolated()
+            && timeout(ISOLATED_RESPONSE_TIME_MAX, cluster.clients.write(leader, 0)).await.is_err()
+            && cluster.faults.borrow().changed_at() <= sent_at
+            && cluster.state(leader).is_some_and(|it| it.quorum.epoch == epoch)
+        {
+            world::fail("isolated leader", format_args!("{leader} keeps a client waiting"));
+        }
     }
 }
 
@@ -158,6 +194,7 @@ pub(super) async fn check_false_alarm(cluster: &Cluster) {
             |health| {
                 let problems = health.problems.into_iter();
                 let problems = problems.filter(|it| !PROBLEMS_OF_THE_PAST.contains(&&*it.name));
+
                 problems.map(|it| format!("{}: {}", it.name, it.summary)).collect()
             },
         );
@@ -195,6 +232,7 @@ impl Checks<'_> {
         self.check_most_brokers(&majorities);
         self.check_dead_brokers(&majorities);
         self.check_calm(&majorities);
+        self.check_hanging_leader(&majorities);
         self.check_elections();
     }
 
@@ -265,6 +303,9 @@ impl Checks<'_> {
         let Some(leader) = cluster.observed().leaders.values().next_back().copied() else { return };
         let mut followers = cluster.hosts();
         followers.retain(|host| *host != leader.host);
+        // The fencing of a process that has ended can come when the next one runs.
+        let is_established =
+            |broker: &Host| cluster.broker_states.serving_time(*broker) > SESSION_TIME;
         let has_lost_leader = |broker: &&Host| {
             [(**broker, leader.host), (leader.host, **broker)].into_iter().any(|(from, to)| {
                 let link = world::with(|it| it.network.link(from, to));
@@ -272,11 +313,12 @@ impl Checks<'_> {
                 (link.is_cut || link.is_refusing) && now - changed_at > SESSION_TIME_MIN
             }) && self.contact_time(**broker, &followers) > SESSION_TIME
                 && !cluster.faults.borrow().has_had_loss[broker.0]
+                && is_established(broker)
         };
         if !majorities.iter().any(|group| now - group.since > SESSION_TIME) {
             return;
         }
-        for broker in fenced_brokers {
+        for broker in fenced_brokers.into_iter().filter(is_established) {
             let lost_count = cluster.brokers().iter().filter(has_lost_leader).count();
             // A broker that lacks links to followers needs longer to find the leader.
             let leader_time = self.contact_time(broker, &[leader.host]).min(now - leader.since);
@@ -316,9 +358,9 @@ impl Checks<'_> {
                     let is_cut = world::with(|it| it.network.link(*broker, node).is_cut);
                     is_cut.then(|| since.max(faults.link_changed_at[broker.0][node.0]))
                 });
-            let is_paused = faults.has(*broker, |kind| kind == FaultKind::Pause);
-            let paused_since = is_paused.then_some(faults.host_changed_at[broker.0]);
-            let Some(dead_since) = cut_since.or(paused_since) else { continue };
+            let is_halted = !self.cluster.broker_processes.borrow()[broker].is_running();
+            let halted_since = is_halted.then_some(faults.host_changed_at[broker.0]);
+            let Some(dead_since) = cut_since.or(halted_since) else { continue };
             for group in majorities {
                 let time = world::elapsed() - dead_since.max(group.since);
                 if time > group.time_limit(observed.burst_megabytes) + SESSION_TIME {
@@ -355,6 +397,21 @@ impl Checks<'_> {
                     "calm",
                     format_args!("{} is replaced after {time:.1?} of work", leader.host),
                 );
+            }
+        }
+    }
+
+    fn check_hanging_leader(&self, majorities: &[Group]) {
+        let (observed, faults) = (self.cluster.observed(), self.cluster.faults.borrow());
+        let Some(leader) = observed.leaders.values().next_back() else { return };
+        let since = leader.since.max(faults.host_changed_at[leader.host.0]);
+        for group in majorities
+            .iter()
+            .filter(|_| faults.has(leader.host, |it| it == FaultKind::HangingSyncs))
+        {
+            let time = world::elapsed() - since.max(group.since);
+            if time > group.time_limit(observed.burst_megabytes) {
+                world::fail("hanging leader", format_args!("{} stays for {time:.1?}", leader.host));
             }
         }
     }
@@ -423,6 +480,7 @@ impl Checks<'_> {
                 && !faults.has(*host, |kind| kind == FaultKind::Pause)
                 && cluster.observed().is_known_voter(*host)
                 && condition.sync_time <= SYNC_TIME_MAX
+                && condition.rejected_proposal_percent == 0
                 && knows_names;
             if !works {
                 return None;
@@ -456,8 +514,8 @@ impl Checks<'_> {
     /// For how long this broker has run with working links to these nodes.
     fn contact_time(&self, broker: Host, nodes: &[Host]) -> Duration {
         let faults = self.cluster.faults.borrow();
-        let is_paused = faults.has(broker, |kind| kind == FaultKind::Pause);
-        let since = self.linked_since(broker, nodes).filter(|_| !is_paused);
+        let is_halted = faults.has(broker, |kind| kind == FaultKind::Pause || kind.ends_process());
+        let since = self.linked_since(broker, nodes).filter(|_| !is_halted);
         since.map_or(Duration::ZERO, |it| {
             world::elapsed() - it.max(faults.host_changed_at[broker.0])
         })

@@ -29,7 +29,7 @@ use crate::locks::lock;
 use crate::rules::health::ClusterHealth;
 use crate::security::ConnectionSecurity;
 
-/// The names of all users begin with this. The timeline leaves out their lines.
+/// The names of all users and of short-lived topics begin with this. The timeline leaves out their lines.
 pub(super) const NAME_PREFIX: &str = "write-";
 /// A write of this size needs a large packet.
 pub(super) const LARGE_PACKET_BYTES: usize = 2_000;
@@ -64,9 +64,14 @@ impl Clients {
         }))
     }
 
+    /// A number that no other name has.
+    pub(super) fn next_number(&self) -> u64 {
+        self.0.write_count.fetch_add(1, Ordering::Relaxed)
+    }
+
     /// Sends a write of about this size to a node. The result is its error code; `None`: there is no response.
     pub(super) fn write(&self, node: Host, bytes: usize) -> JoinHandle<Option<i16>> {
-        let number = self.0.write_count.fetch_add(1, Ordering::Relaxed);
+        let number = self.next_number();
         let name = format!("{NAME_PREFIX}{number}{}", "x".repeat(bytes));
         let (began_at, observations) = (world::elapsed(), Arc::clone(&self.0.observations));
         self.send(node, 1, quota_request([name.clone()], 1), move |response| {
@@ -91,7 +96,7 @@ impl Clients {
 
     /// Writes a megabyte. The names repeat, so the log grows by that much, and the state by at most four times that.
     pub(super) fn write_megabyte(&self, node: Host) -> JoinHandle<Option<i16>> {
-        let number = self.0.write_count.fetch_add(1, Ordering::Relaxed);
+        let number = self.next_number();
         let name = |part| format!("{NAME_PREFIX}{}-{part}{}", number % 4, "x".repeat(31_000));
         lock(&self.0.observations).burst_megabytes += 1;
         self.send(node, 1, quota_request((0..32).map(name), number + 1), |it| {

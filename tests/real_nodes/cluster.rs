@@ -6,10 +6,15 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::http::{Method, Request, StatusCode};
+use serde_json::Value;
 use tokio::sync::{oneshot, watch};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
+use tower::ServiceExt;
 
-use super::brokers;
+use super::brokers::Brokers;
 use super::clients::Clients;
 use super::faults::ActiveFaults;
 use super::hosts::{Host, PORT};
@@ -18,6 +23,7 @@ use super::safety::Observations;
 use super::world::{self, Outcome};
 use crate::cli::load_settings_without_environment;
 use crate::feed::PublishedState;
+use crate::ids::Uuid;
 use crate::locks::lock;
 use crate::node::{RunningNode, open_directory};
 use crate::quorum::Quorum;
@@ -26,6 +32,7 @@ use crate::settings::Settings;
 pub(super) const CLUSTER_ID: &str = "Vk6P8j9jT_iZI0y0_b0KCA";
 /// A scenario waits no longer than this for something to happen.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(120);
+const HTTP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A cluster without faults.
 #[derive(Clone, Debug)]
@@ -52,6 +59,7 @@ pub(super) struct Cluster {
     pub(super) faults: RefCell<ActiveFaults>,
     pub(super) nodes: RefCell<BTreeMap<Host, Node>>,
     pub(super) broker_processes: RefCell<BTreeMap<Host, Arc<Process>>>,
+    pub(super) broker_states: Arc<Brokers>,
     observations: Arc<Mutex<Observations>>,
     directory: PathBuf,
 }
@@ -78,6 +86,8 @@ pub(super) struct NodeProcess {
 pub(super) struct NodeView {
     pub(super) quorum: Quorum,
     pub(super) state: watch::Receiver<Arc<PublishedState>>,
+    pub(super) directory_id: Uuid,
+    router: Router,
 }
 
 /// Runs a scenario with a cluster whose nodes have not started yet. The checks of `safety.rs` apply.
@@ -128,6 +138,7 @@ impl Cluster {
             faults: RefCell::default(),
             nodes: RefCell::default(),
             broker_processes: RefCell::default(),
+            broker_states: Brokers::new(Arc::clone(&observations)),
             setup,
             observations,
             directory,
@@ -185,15 +196,19 @@ impl Cluster {
     }
 
     pub(super) fn start_brokers(&self) {
-        for host in self.brokers() {
-            let process =
-                brokers::start(*host, self.setup.voter_count, Arc::clone(&self.observations));
-            self.broker_processes.borrow_mut().insert(*host, process);
-        }
+        self.brokers().iter().for_each(|host| self.start(*host));
     }
 
-    /// Starts a node unless it runs.
+    /// Starts a node or a broker unless it runs. The bootstrap servers of a broker are the initial voters and all present nodes.
     pub(super) fn start(&self, host: Host) {
+        if Host::BROKERS.contains(&host) {
+            let mut processes = self.broker_processes.borrow_mut();
+            if processes.get(&host).is_none_or(|process| process.is_killed()) {
+                let servers = self.initial_voters().chain(self.hosts()).collect();
+                processes.insert(host, self.broker_states.start(host, servers));
+            }
+            return;
+        }
         if self.is_running(host) {
             return;
         }
@@ -218,6 +233,9 @@ impl Cluster {
 
     /// `kill -9`.
     pub(super) fn kill(&self, host: Host) {
+        if let Some(process) = self.broker_processes.borrow().get(&host) {
+            process.kill();
+        }
         if let Some(running) =
             self.nodes.borrow_mut().get_mut(&host).and_then(|it| it.process.take())
         {
@@ -227,6 +245,9 @@ impl Cluster {
 
     /// Sends SIGTERM, and does not wait.
     pub(super) fn terminate(&self, host: Host) {
+        if Host::BROKERS.contains(&host) {
+            self.broker_states.terminate(host);
+        }
         if let Some(running) =
             self.nodes.borrow_mut().get_mut(&host).and_then(|it| it.process.as_mut())
             && let Some(sender) = running.stop_sender.take()
@@ -268,6 +289,24 @@ impl Cluster {
         self.observed().views.get(&host).map(|view| view.state.borrow().clone())
     }
 
+    /// Passes a request to the HTTP router of a node, within its process. `None`: there is no response.
+    pub(super) async fn send_http(
+        &self,
+        host: Host,
+        method: Method,
+        path: &str,
+    ) -> Option<(StatusCode, Value)> {
+        let router = self.observed().views.get(&host)?.router.clone();
+        let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
+        let respond = async move {
+            let (head, body) = router.oneshot(request).await.ok()?.into_parts();
+            let body = to_bytes(body, usize::MAX).await.ok()?;
+            Some((head.status, serde_json::from_slice(&body).unwrap()))
+        };
+        let task = self.process_of(host, |running| running.process.spawn(respond))?;
+        timeout(HTTP_TIMEOUT, task).await.ok()?.ok()?
+    }
+
     /// The leader of the newest epoch that has had one. It may have failed since.
     pub(super) fn last_leader(&self) -> Host {
         self.observed().leaders.last_key_value().map_or(Host(1), |(_, leader)| leader.host)
@@ -287,6 +326,7 @@ async fn run_node(
     struct ViewGuard(Host, Arc<Mutex<Observations>>);
     impl Drop for ViewGuard {
         fn drop(&mut self) {
+            lock(&self.1).note_stored_votes();
             let _view = lock(&self.1).views.remove(&self.0);
         }
     }
@@ -294,10 +334,14 @@ async fn run_node(
     let mut settings = load_settings_without_environment(&[properties, &[log_dirs]].concat())?;
     let opened_directory = open_directory(&mut settings, Some(CLUSTER_ID), None)?;
     adjust(&mut settings);
-    lock(observations).directory_ids.insert(host, settings.directory_id);
+    let directory_id = settings.directory_id;
+    lock(observations).directory_ids.insert(host, directory_id);
     let node = RunningNode::start(settings, opened_directory).await?;
     let (quorum, mut state) = node.quorum_and_state();
-    lock(observations).views.insert(host, NodeView { quorum, state: state.clone() });
+    let router = node.http_server().router.clone();
+    lock(observations)
+        .views
+        .insert(host, NodeView { quorum, state: state.clone(), directory_id, router });
     let _guard = ViewGuard(host, Arc::clone(observations));
     let observe = async {
         let mut end_offset = 0;

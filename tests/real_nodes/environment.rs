@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, TryRecvError};
 use std::time::{Duration, SystemTime};
 
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
 use rustix::fs::StatVfs;
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, Sleep, sleep, timeout_at};
 
 pub(crate) use self::raft_runtime::RaftRuntime;
 pub(crate) use self::sockets::*;
@@ -28,6 +28,8 @@ use crate::environment::system;
 const START_TIME: Duration = Duration::from_secs(1_798_761_600);
 /// A sync notices within this time that its disk has recovered.
 const SYNC_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// A controller learns within this time that Raft has rejected a proposal.
+const REJECTION_MS_MAX: u64 = 500;
 
 /// The condition of the simulated host on which the caller runs.
 fn host_condition() -> Option<HostCondition> {
@@ -124,6 +126,16 @@ pub(crate) async fn wait_for_disk() {
     while let Some(condition) = host_condition().filter(|it| started_at.elapsed() < it.sync_time) {
         sleep((condition.sync_time - started_at.elapsed()).min(SYNC_CHECK_INTERVAL)).await;
     }
+}
+
+/// If Raft rejects the next proposal: the wait until the controller learns that. What it proposes meanwhile becomes void.
+pub(crate) fn rejection_of_proposal() -> Option<Sleep> {
+    let percent = host_condition()?.rejected_proposal_percent;
+    let delay_ms = world::with(|it| {
+        let is_rejected = percent > 0 && it.random.random_ratio(percent, 100);
+        is_rejected.then(|| it.random.random_range(0..REJECTION_MS_MAX))
+    })?;
+    Some(sleep(Duration::from_millis(delay_ms)))
 }
 
 pub(crate) async fn look_up(

@@ -15,10 +15,11 @@ const TIME_BETWEEN_PAUSES: Duration = Duration::from_millis(200);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum FaultKind {
-    // A node starts again at the end of these.
+    // A node or a broker starts again at the end of these.
     Kill,
     /// SIGTERM. If the node has not ended by the end of the fault, it is killed.
     Stop,
+    /// A power loss. A broker loses its unflushed records.
     SilentHost,
     /// The node is killed, and returns with an empty disk.
     LostDisk,
@@ -38,6 +39,10 @@ pub(super) enum FaultKind {
     FailingLookups,
     ClockStep {
         ms: i64,
+    },
+    /// Raft rejects this share of the proposals, and appends the others.
+    RejectedProposals {
+        percent: u32,
     },
 
     // These hit links.
@@ -60,6 +65,14 @@ pub(super) enum FaultKind {
     Burst {
         megabytes: u32,
     },
+    /// So many writes at even intervals, to each node in turn.
+    SmallWrites {
+        count: u32,
+    },
+    /// A topic exists whose brokers are fenced and unfenced in several batches.
+    LargeTopic,
+    /// The broker is emptied and replaced, however long that takes.
+    Decommission,
     /// The voter is removed, and added again at the end.
     RemovedVoter,
     /// A new node is added as a voter, and removed at the end.
@@ -88,8 +101,10 @@ pub(super) enum Scope {
     Brokers(Role, usize),
     /// The link from the node to the broker with this index.
     BrokerLink(Role, usize),
-    /// The broker with this index, which can only pause, or its links to all nodes.
+    /// The broker with this index, or its links to all nodes.
     Broker(usize),
+    /// The link between the brokers with these indexes.
+    BetweenBrokers(usize, usize),
     All,
 }
 
@@ -144,7 +159,7 @@ impl FaultKind {
         is_gradual || matches!(self, Cut | Refusing | LargePacketsDropped | ForgottenConnections)
     }
 
-    fn ends_process(self) -> bool {
+    pub(super) fn ends_process(self) -> bool {
         matches!(self, Self::Kill | Self::Stop | Self::SilentHost | Self::LostDisk)
     }
 }
@@ -190,6 +205,14 @@ impl Cluster {
         let host = self.resolve(fault).hosts.first().copied();
         match fault.kind {
             FaultKind::Burst { megabytes } => self.write_burst(megabytes, ends_at).await,
+            FaultKind::SmallWrites { count } => {
+                for node in self.hosts().into_iter().cycle().take(count as usize) {
+                    self.clients.write(node, 0);
+                    sleep(duration / count).await;
+                }
+            }
+            FaultKind::LargeTopic => Box::pin(self.keep_large_topic(ends_at)).await,
+            FaultKind::Decommission => Box::pin(self.decommission(host.unwrap())).await,
             FaultKind::Pauses { ms } => {
                 while Instant::now() < ends_at {
                     let id = self.begin(FaultKind::Pause.at(fault.scope));
@@ -199,7 +222,8 @@ impl Cluster {
                 }
             }
             FaultKind::LostDisk | FaultKind::RemovedVoter | FaultKind::AddedVoter
-                if !self.can_spare_a_voter(fault.kind) => {}
+                if !matches!(fault.scope, Scope::Broker(_))
+                    && !self.can_spare_a_voter(fault.kind) => {}
             FaultKind::RemovedVoter => self.change_voter_until(host.unwrap(), false, ends_at).await,
             FaultKind::AddedVoter => {
                 let host = Host(self.setup.voter_count + 1);
@@ -244,9 +268,14 @@ impl Cluster {
             if kind == FaultKind::SilentHost {
                 world::with(|world| world.network.sockets.remove_host(host));
             }
-            if kind == FaultKind::LostDisk {
-                self.nodes.borrow_mut().get_mut(&host).unwrap().directory = self.new_disk();
-                self.observed().directory_ids.remove(&host);
+            match (kind, Host::BROKERS.contains(&host)) {
+                (FaultKind::SilentHost, true) => self.broker_states.lose_unflushed_data(host),
+                (FaultKind::LostDisk, true) => self.broker_states.replace_disk(host),
+                (FaultKind::LostDisk, false) => {
+                    self.nodes.borrow_mut().get_mut(&host).unwrap().directory = self.new_disk();
+                    self.observed().directory_ids.remove(&host);
+                }
+                _ => {}
             }
             self.update_process(host);
         }
@@ -296,6 +325,7 @@ impl Cluster {
             Scope::Brokers(role, count) => (vec![host(role)], Host::BROKERS[..count].to_vec()),
             Scope::BrokerLink(role, index) => (vec![host(role)], vec![Host::BROKERS[index]]),
             Scope::Broker(index) => (vec![Host::BROKERS[index]], (1..=9).map(Host).collect()),
+            Scope::BetweenBrokers(a, b) => (vec![Host::BROKERS[a]], vec![Host::BROKERS[b]]),
             Scope::All => (nodes.clone(), nodes.clone()),
         };
         hosts.dedup();
@@ -344,6 +374,9 @@ impl Cluster {
                     FaultKind::SlowLookups { ms: time } => host.lookup_time += ms(time),
                     FaultKind::FailingLookups => host.do_lookups_fail = true,
                     FaultKind::ClockStep { ms } => host.clock_shift_ms += ms,
+                    FaultKind::RejectedProposals { percent } => {
+                        host.rejected_proposal_percent = percent
+                    }
                     _ => {}
                 }
             }

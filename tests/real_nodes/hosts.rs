@@ -26,7 +26,8 @@ impl Host {
     }
 
     pub(super) fn with_name(name: &str) -> Option<Self> {
-        (0..Self::COUNT).map(Self).find(|host| host.name() == name)
+        let number = name.strip_prefix("host")?.strip_suffix(".test")?.parse().ok()?;
+        (number < Self::COUNT).then_some(Self(number))
     }
 
     /// An address for documentation (RFC 5737), so that the nodes do not take their quorum for one on a single machine.
@@ -59,4 +60,5 @@ pub(super) struct HostCondition {
     pub(super) lookup_time: Duration,
     pub(super) do_lookups_fail: bool,
     pub(super) clock_shift_ms: i64,
+    pub(super) rejected_proposal_percent: u32,
 }

@@ -78,6 +78,12 @@ impl Process {
         lock(&self.state).is_killed
     }
 
+    /// Whether it is neither killed nor paused.
+    pub(super) fn is_running(&self) -> bool {
+        let state = lock(&self.state);
+        !state.is_killed && !state.is_paused
+    }
+
     pub(super) fn enter<T>(self: &Arc<Self>, work: impl FnOnce() -> T) -> T {
         /// Leaves the process also after a panic.
         struct Entered(Option<Arc<Process>>);

@@ -1,6 +1,7 @@
 //! What has been observed in a simulation, and the checks that must hold under any fault:
 //!
 //! - An epoch has one leader, a node's offset never falls, and no node ends with an error.
+//! - A new leader's epoch is on the disks of a majority of its voters. It serves only when it has all records that brokers have read.
 //! - No broker sees a record change, or a high watermark fall.
 //! - At the end all nodes have the same state. It has every acknowledged write, and none that was rejected.
 
@@ -46,6 +47,11 @@ pub(super) struct Observations {
     pub(super) last_write: (Duration, Duration),
     /// The size of all bursts that were sent.
     pub(super) burst_megabytes: u32,
+    has_had_several_logs: bool,
+    /// The highest epoch of a vote that each directory has had.
+    stored_epochs: BTreeMap<Uuid, Epoch>,
+    /// The newest epoch whose votes were counted.
+    counted_epoch: Epoch,
     /// The identity of each batch that a broker has read.
     batches: BTreeMap<Offset, Vec<u8>>,
 }
@@ -60,7 +66,8 @@ impl Observations {
     /// Notes a state that a node has published after one with this end offset.
     pub(super) fn note_state(&mut self, host: Host, state: &PublishedState, last_end: Offset) {
         let (quorum, end, now) = (&state.quorum, state.image.end_offset(), world::elapsed());
-        if end < last_end {
+        let has_one_log = self.has_always_had_one_log();
+        if end < last_end && !self.has_several_logs {
             world::fail(
                 "offsets",
                 format_args!("{host} goes back from offset {last_end} to {end}"),
@@ -68,6 +75,9 @@ impl Observations {
         }
         if self.epochs.last_key_value().is_none_or(|(epoch, _)| *epoch < quorum.epoch) {
             self.epochs.insert(quorum.epoch, now);
+        }
+        if has_one_log && quorum.leads() && quorum.epoch > self.counted_epoch {
+            self.count_votes(host, quorum.epoch);
         }
         if !quorum.active {
             return;
@@ -79,6 +89,10 @@ impl Observations {
         if self.leaders.last_key_value().is_some_and(|(epoch, _)| *epoch > quorum.epoch) {
             return;
         }
+        if let Some(read_end) = self.broker_offsets.values().find(|it| has_one_log && **it > end) {
+            let text = format!("{host} leads at offset {end}, and a broker is at {read_end}");
+            world::fail("complete leader", text);
+        }
         if self.voters != quorum.voters {
             (self.voters, self.voters_changed_at) = (Arc::clone(&quorum.voters), now);
         }
@@ -88,6 +102,41 @@ impl Observations {
             } else if self.unfenced_brokers.remove(&broker) {
                 self.fenced_brokers.push(broker);
             }
+        }
+    }
+
+    fn count_votes(&mut self, leader: Host, epoch: Epoch) {
+        self.counted_epoch = epoch;
+        self.note_stored_votes();
+        let Some(voters) = self.views[&leader].quorum.voters_in_effect() else { return };
+        // The directories of a static quorum are unknown at its first election.
+        let has_voted = |id: Uuid| id.is_nil() || self.stored_epochs.get(&id) >= Some(&epoch);
+        let count = voters.iter().filter(|voter| has_voted(voter.directory_id)).count();
+        if 2 * count <= voters.len() {
+            world::fail(
+                "votes",
+                format_args!("{leader} leads in {epoch} with {count} stored votes"),
+            );
+        }
+    }
+
+    pub(super) fn note_stored_votes(&mut self) {
+        for view in self.views.values() {
+            let epoch = self.stored_epochs.entry(view.directory_id).or_default();
+            *epoch = view.quorum.stored_epoch().max(*epoch);
+        }
+    }
+
+    /// What brokers and clients remember stays invalid when only one of several logs is left.
+    pub(super) fn has_always_had_one_log(&mut self) -> bool {
+        self.has_had_several_logs |= self.has_several_logs;
+        !self.has_had_several_logs
+    }
+
+    /// Fails a check that relies on what brokers or clients remember.
+    pub(super) fn fail_in_one_log(&mut self, check: &'static str, text: &str) {
+        if self.has_always_had_one_log() {
+            world::fail(check, text);
         }
     }
 
@@ -102,7 +151,10 @@ impl Observations {
     pub(super) fn note_batch(&mut self, broker: Host, batch: &Batch) {
         let (offset, identity) = (batch.base_offset(), &batch.0[..BATCH_IDENTITY_BYTES]);
         if self.batches.entry(offset).or_insert_with(|| identity.to_vec()) != identity {
-            world::fail("records", format_args!("{broker} reads another batch at offset {offset}"));
+            self.fail_in_one_log(
+                "records",
+                &format!("{broker} reads another batch at offset {offset}"),
+            );
         }
     }
 
@@ -115,6 +167,9 @@ impl Observations {
 
 /// Waits until all running nodes have the same offset, and checks their states.
 pub(super) async fn check_final_states(cluster: &Cluster) {
+    if cluster.observed().has_several_logs {
+        return;
+    }
     let (acknowledged_writes, rejected_writes) = {
         let observed = cluster.observed();
         (observed.acknowledged_writes.clone(), observed.rejected_writes.clone())

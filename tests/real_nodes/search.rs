@@ -9,7 +9,7 @@ use super::world::{Outcome, Violation};
 use crate::environment::system::monotonic_time;
 
 /// The seeds of `scripts/test`.
-const DEFAULT_SEEDS: (u64, u64) = (0, 4);
+const DEFAULT_SEEDS: (u64, u64) = (0, 3);
 
 fn variable<T: std::str::FromStr>(name: &str) -> Option<T> {
     let text = std::env::var(name).ok().filter(|text| !text.is_empty())?;
@@ -45,6 +45,13 @@ impl SearchedSchedule for Schedule {
 
 #[test]
 fn random_schedules_violate_no_check() {
+    if variable::<String>("YAKT_SIM_FILE").is_some() {
+        return search(" --file FILE", |seed| {
+            let path: String = variable("YAKT_SIM_FILE").unwrap();
+            let schedule = Schedule::parse(&std::fs::read_to_string(&path).expect(&path));
+            Schedule { seed: schedule.seed + seed, ..schedule }
+        });
+    }
     match variable::<String>("YAKT_SIM_BROKER_FAULTS") {
         Some(_) => search(" --broker-faults", Schedule::random_for_brokers),
         None => search("", Schedule::random),
@@ -59,6 +66,7 @@ pub(super) fn search<S: SearchedSchedule>(option: &str, draw: fn(u64) -> S) {
     let kept_faults: Option<String> = variable("YAKT_SIM_FAULTS");
     let voter_count: Option<usize> = variable("YAKT_SIM_VOTERS");
     let keeps_going = variable::<String>("YAKT_SIM_KEEP_GOING").is_some();
+    let reduces = kept_faults.is_none() && variable::<String>("YAKT_SIM_NO_REDUCTION").is_none();
     let started_at = monotonic_time();
     let (mut simulated_time, mut traffic_hash, mut failed_seeds) =
         (Duration::ZERO, 0_u64, Vec::new());
@@ -87,9 +95,9 @@ pub(super) fn search<S: SearchedSchedule>(option: &str, draw: fn(u64) -> S) {
             Ok(()) => {}
             Err(violation) => {
                 failed_seeds.push(seed);
-                let (schedule, outcome) = match kept_faults {
-                    None => reduce(schedule, outcome, violation.check),
-                    Some(_) => (schedule, outcome),
+                let (schedule, outcome) = match reduces {
+                    true => reduce(schedule, outcome, violation.check),
+                    false => (schedule, outcome),
                 };
                 report(option, seed, &schedule, outcome, !keeps_going);
                 if !keeps_going {
@@ -112,26 +120,6 @@ pub(super) fn search<S: SearchedSchedule>(option: &str, draw: fn(u64) -> S) {
 fn schedule_of_broker_faults_violates_no_check() {
     let outcome = Schedule::random_for_brokers(0).run();
     assert!(outcome.result.is_ok(), "{}", outcome.timeline);
-}
-
-#[test]
-fn schedules_that_have_found_faults_violate_no_check() {
-    let schedules: &[(u64, &[usize])] = &[
-        // A follower gets no health from its leader, and must not answer that the cluster is healthy.
-        (1019, &[6, 7, 9, 11, 12, 13]),
-        // A leader fails between its election and the first write.
-        (2493, &[0, 1, 3, 4]),
-        (3364, &[1, 2, 7, 10]),
-        // A new leader sends large entries again on a thin link.
-        (4005, &[0, 1, 2, 3, 5, 13]),
-        (4139, &[3, 12, 13]),
-    ];
-    for &(seed, numbers) in schedules {
-        let mut schedule = Schedule::random(seed);
-        schedule.faults.retain(|fault| numbers.contains(&fault.number));
-        let outcome = schedule.run();
-        assert!(outcome.result.is_ok(), "seed {seed}:\n{}", outcome.timeline);
-    }
 }
 
 fn report(

@@ -4,10 +4,10 @@
 //! | part | files |
 //! |---|---|
 //! | what replaces the operating system | `world`, `hosts`, `process`, `network`, `tcp`, `environment` |
-//! | who runs on it | `cluster`, `clients`, `brokers` |
+//! | who runs on it | `cluster`, `clients`, `brokers`, `workload` |
 //! | what goes wrong | `faults`, `schedule` |
-//! | what must hold | `safety`, `availability` |
-//! | tests | `search` (random schedules), `calibration`, `scenarios` (chosen cases) |
+//! | what must hold | `safety`, `availability`, and the files of `workload` |
+//! | tests | `search` (random schedules), `regressions` (stored ones), `calibration`, `scenarios` (chosen cases) |
 
 mod availability;
 mod brokers;
@@ -19,9 +19,15 @@ mod faults;
 mod hosts;
 mod network;
 mod process;
+mod regressions;
 mod safety;
 pub(crate) mod scenarios;
 mod schedule;
 mod search;
 mod tcp;
+mod workload;
 mod world;
+
+/// The allocator of the product, with which the simulation is faster too.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -90,6 +90,12 @@ impl Proposer {
         if is_full || self.is_closed() || epoch == self.lost_epoch.load(Ordering::Relaxed) {
             return self.reporter.report_outcome(ticket, ProposalOutcome::NotAppended);
         }
+        #[cfg(test)]
+        if let Some(rejection) = crate::environment::rejection_of_proposal() {
+            let reporter = self.reporter.clone();
+            let report = move |()| reporter.report_outcome(ticket, ProposalOutcome::NotAppended);
+            return drop(crate::environment::spawn(rejection.map(report)));
+        }
         // The state machine checks this again. A record that cannot be read would stop every broker.
         if let Err(error) = batch.verify() {
             tracing::error!("refused to propose a damaged batch: {error}");

@@ -8,6 +8,9 @@
 //! An entry that cannot be read ends the node only if the node has to apply it. If a follower needs it,
 //! `apply/damage_repair.rs` has a snapshot sent instead.
 
+#[cfg(test)]
+mod testing;
+
 use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::fmt::Debug;

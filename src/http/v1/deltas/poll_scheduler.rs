@@ -15,6 +15,7 @@ use futures::{StreamExt, stream};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::controller::large_reads::LargeReadQueue;
+use crate::environment::spawn;
 use crate::feed::PublishedState;
 use crate::http::connections::CONNECTIONS_MAX;
 use crate::http::response::HttpError;
@@ -69,7 +70,7 @@ impl PollScheduler {
     pub(in crate::http) async fn wait_until_scheduled(&self) {
         let turn_requests = self.0.permit_requests.get_or_init(|| {
             let (sender, receiver) = mpsc::channel(CONNECTIONS_MAX);
-            tokio::spawn(resume_waiting_polls(receiver));
+            spawn(resume_waiting_polls(receiver));
             sender
         });
         let (grant, grant_receiver) = oneshot::channel();
@@ -126,7 +127,7 @@ impl PollScheduler {
         notifiers.push((kinds, notifier.clone()));
         let mut state_receiver = state_receiver.clone();
         let position = ImagePosition::from_image(&state_receiver.borrow_and_update().image);
-        tokio::spawn(self.clone().notify_subscribers(state_receiver, position, kinds, notifier));
+        spawn(self.clone().notify_subscribers(state_receiver, position, kinds, notifier));
         subscription
     }
 
