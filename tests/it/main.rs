@@ -44,7 +44,6 @@ mod schemas;
 mod secrets;
 mod secured_quorum;
 mod service_manager;
-mod sim;
 mod split;
 mod storage;
 mod story;
