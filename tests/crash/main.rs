@@ -70,6 +70,9 @@ fn execute_plan(plan: &Plan) -> Result<Stats> {
         }
         rounds += count;
         total.add(stats);
+        if plan.until_finding && !total.findings.is_empty() {
+            break;
+        }
     }
     let faults: Vec<_> =
         total.fault_counts.iter().map(|(fault, count)| format!("{count} {fault:?}")).collect();

@@ -19,6 +19,9 @@ pub(crate) struct Plan {
     /// How often something ends and comes back.
     #[arg(long, default_value_t = 100)]
     rounds: u64,
+    /// Ends after the first cluster with a finding.
+    #[arg(long)]
+    pub(crate) until_finding: bool,
     /// The program; without, what the environment calls YAKT, or what cargo built.
     #[arg(long)]
     yakt: Option<PathBuf>,
