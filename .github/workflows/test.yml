@@ -34,6 +34,19 @@ jobs:
           name: test-logs
           path: target/test/
 
+  # The seeds follow from the time, so each night has new ones. A failure prints the command that repeats it.
+  search:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        options: ["--real-nodes", "--real-nodes --broker-faults", "--real-nodes --operator", "--broker-data"]
+    steps:
+      - uses: actions/checkout@v7
+      - run: scripts/suites/sim ${{ matrix.options }} --seed "$(date +%s)" --hours 1
+
   # YAKt has only been type-checked for macOS, so a failure of this job does not fail the workflow.
   macos:
     runs-on: macos-15
