@@ -209,6 +209,13 @@ impl Cluster {
             );
             return Some((Invariant::KeepsKafkasRecords, text));
         }
+        // The heartbeat that reports the failed directory of Kafka's choice can cause the election, before its record says so.
+        let disk = &self.brokers[choice.0 as usize].disk;
+        if is_acceptable(election.image, election.partition, choice)
+            && disk.failed_directories().contains(&kafka_log.directory)
+        {
+            return None;
+        }
         let deleted_end = (kafka_log.start_offset)
             .min(election.outage.start_offsets[choice.0 as usize])
             .min(common_prefix_length(&log.records, &kafka_log.records));

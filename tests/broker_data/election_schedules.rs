@@ -193,7 +193,7 @@ fn random_schedules_find_the_losses_of_the_highest_epoch_and_offset() {
 
 /// An election coincides with the report that the directory of Kafka's choice has failed.
 #[test]
-fn replica_in_a_failed_directory_wins_no_tie() {
+fn replica_in_a_failed_directory_is_not_kafkas_choice() {
     let events = [
         (4_500, Fault::CutFromPeers, 2, Target::Broker, 35_000),
         (7_839, Fault::Crash, 1, Target::Broker, 20_000),
