@@ -3,8 +3,10 @@
 
 use std::ops::Range;
 
+use kafka_protocol::messages::AlterPartitionRequest;
+use kafka_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use yakt::ids::BrokerId;
-use yakt::image::{Partition, PartitionView};
+use yakt::image::{Image, Partition, PartitionView};
 
 use super::partition_log::PartitionLog;
 
@@ -130,4 +132,29 @@ impl Leadership {
         let follower = self.followers[replica.0 as usize];
         follower.end_offset.filter(|_| follower.fetched_at_ms == Some(now_ms))
     }
+}
+
+/// A leader asks for this ISR, with the broker epochs of the image.
+pub(crate) fn alter_partition_request(
+    image: &Image,
+    led_partition: &Partition,
+    isr: Vec<BrokerId>,
+    leader: BrokerId,
+    epoch: i64,
+) -> AlterPartitionRequest {
+    let isr = isr.into_iter().map(|member| {
+        let epoch = image.broker(member).map_or(-1, |broker| broker.epoch);
+        BrokerState::default().with_broker_id(member).with_broker_epoch(epoch)
+    });
+    let partition = PartitionData::default()
+        .with_partition_index(led_partition.index)
+        .with_leader_epoch(led_partition.leader_epoch)
+        .with_partition_epoch(led_partition.partition_epoch)
+        .with_new_isr_with_epochs(isr.collect());
+    let topic =
+        TopicData::default().with_topic_id(led_partition.topic_id).with_partitions(vec![partition]);
+    AlterPartitionRequest::default()
+        .with_broker_id(leader)
+        .with_broker_epoch(epoch)
+        .with_topics(vec![topic])
 }

@@ -8,9 +8,8 @@ use yakt::ids::{BrokerId, PartitionIndex, TopicId};
 use yakt::image::{Image, PartitionView};
 
 use super::cluster::{BROKERS, Cluster, ROUND_MS};
-use super::leadership::Leadership;
+use super::leadership::{Leadership, alter_partition_request};
 use super::partition_log::PartitionLog;
-use super::requests::alter_partition_request;
 use super::topics::TopicSpec;
 
 /// Kafka's defaults: `replica.high.watermark.checkpoint.interval.ms`,

@@ -1,7 +1,6 @@
 //! Request builders shared by many tests. Each builds one request for one resource. Numeric codes are Kafka's.
 
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
-use kafka_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
 use kafka_protocol::messages::create_acls_request::AclCreation;
@@ -11,14 +10,13 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, AlterPartitionRequest, AlterUserScramCredentialsRequest, BrokerId,
+    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, BrokerId,
     BrokerRegistrationRequest, CreateAclsRequest, CreateTopicsRequest, DeleteTopicsRequest,
     IncrementalAlterConfigsRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 use yakt::features::FEATURES;
 use yakt::ids::Uuid;
-use yakt::image::{Image, Partition};
 
 /// Types of resources.
 pub(crate) const TOPIC: i8 = 2;
@@ -139,31 +137,6 @@ pub(crate) fn broker_registration(
         .with_features(FEATURES.iter().map(feature).collect())
         .with_log_dirs(vec![broker_directory_id(id)])
         .with_previous_broker_epoch(-1)
-}
-
-/// A leader asks for this ISR, with the broker epochs of the image.
-pub(crate) fn alter_partition_request(
-    image: &Image,
-    led_partition: &Partition,
-    isr: Vec<BrokerId>,
-    leader: BrokerId,
-    epoch: i64,
-) -> AlterPartitionRequest {
-    let isr = isr.into_iter().map(|member| {
-        let epoch = image.broker(member).map_or(-1, |broker| broker.epoch);
-        BrokerState::default().with_broker_id(member).with_broker_epoch(epoch)
-    });
-    let partition = PartitionData::default()
-        .with_partition_index(led_partition.index)
-        .with_leader_epoch(led_partition.leader_epoch)
-        .with_partition_epoch(led_partition.partition_epoch)
-        .with_new_isr_with_epochs(isr.collect());
-    let topic =
-        TopicData::default().with_topic_id(led_partition.topic_id).with_partitions(vec![partition]);
-    AlterPartitionRequest::default()
-        .with_broker_id(leader)
-        .with_broker_epoch(epoch)
-        .with_topics(vec![topic])
 }
 
 /// Not one of the first hundred ids, which are reserved.

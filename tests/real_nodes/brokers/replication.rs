@@ -15,10 +15,9 @@ use kafka_protocol::protocol::Request;
 use tokio::time::{sleep, timeout};
 
 use super::{Broker, BrokerState, REQUEST_TIMEOUT, now_ms};
-use crate::broker_data_sim::leadership::Leadership;
+use crate::broker_data_sim::leadership::{Leadership, alter_partition_request};
 use crate::broker_data_sim::partition_log::PartitionLog;
 use crate::broker_data_sim::replication::partition_key;
-use crate::broker_data_sim::requests::alter_partition_request;
 use crate::ids::{BrokerEpoch, BrokerId, ConfigResource};
 use crate::image::PartitionView;
 use crate::locks::lock;
