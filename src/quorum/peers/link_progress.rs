@@ -142,8 +142,12 @@ impl Link {
 
     /// Whether the entries should be sent again on a new connection. It is counted as done.
     pub(super) fn take_reconnect(&mut self) -> bool {
-        let overdue_time = self.overdue_time();
+        let wait_time = self.entries_wait_time();
         let Some(entries) = &mut self.awaited_entries else { return false };
+        // Each connection gets the time for the bytes, or none would ever carry them on a thin link.
+        let excused_time =
+            transfer_time(entries.size_bytes) * entries.reconnect_count.saturating_add(1);
+        let overdue_time = wait_time.saturating_sub(excused_time);
         let doublings = entries.reconnect_count.min(DOUBLINGS_MAX);
         let later_waits = (entries.reconnect_count - doublings).saturating_mul(1 << DOUBLINGS_MAX);
         let is_due =
@@ -212,5 +216,6 @@ mod tests {
         assert_eq!(link.overdue_time(), Duration::ZERO);
         link.note_dead_connection();
         assert_eq!(link.overdue_time(), Duration::from_secs(20));
+        assert!(!link.take_reconnect(), "the kernel ends the next connection if it is dead too");
     }
 }
