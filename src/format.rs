@@ -372,10 +372,13 @@ pub fn open(
     Ok(OpenedDirectory { lock, records, voters: bootstrap.voters, lines })
 }
 
-/// Fails if the metadata directory lies directly above or below the log of any controller.
-pub(crate) fn check_no_log_nearby(settings: &Settings) -> anyhow::Result<()> {
+/// Fails if the metadata directory lies directly above or below the log of this node; without a cluster id, of any node.
+pub(crate) fn check_no_log_nearby(
+    settings: &Settings,
+    cluster_id: Option<&str>,
+) -> anyhow::Result<()> {
     files::create_directory(&settings.metadata_log_dir)?;
-    nearby::refuse_second_log(&settings.metadata_log_dir, None, settings.node_id)
+    nearby::refuse_second_log(&settings.metadata_log_dir, cluster_id, settings.node_id)
 }
 
 /// A newer `kafka-storage` may have set levels that this version does not support.

@@ -32,6 +32,8 @@ const LOG_FILTER: &str = "warn,yakt=info,kafka.authorizer.logger=info,openraft=e
 
 /// The variable of Apache's container image for options of `kafka-storage format`.
 const FORMAT_OPTIONS: &str = "STORAGE_FORMAT_ARGS";
+/// The keys that name the metadata directory.
+const DIRECTORY_KEYS: [&str; 3] = ["log.dirs", "log.dir", "metadata.log.dir"];
 /// The cluster id in Apache's container image if CLUSTER_ID is not set.
 const APACHE_IMAGE_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 /// Time for blocking threads to end after the node. One may wait for a name server that does not answer.
@@ -99,6 +101,14 @@ pub(super) fn run_node(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
     if args.mounted.is_some() && MetaProperties::read(&settings.metadata_log_dir)?.is_none() {
         let options = std::env::var(FORMAT_OPTIONS).unwrap_or_default();
         format_storage_with_options(&settings, cluster_id, &options, now, &random)?;
+    }
+    let names_directory = DIRECTORY_KEYS.iter().any(|key| settings.given.contains_key(*key));
+    if args.mounted.is_some() && !names_directory {
+        let directory = std::path::absolute(&settings.metadata_log_dir)?;
+        settings.notes.push(format!(
+            "log.dirs is not set, so the metadata is in {}. If the volume is elsewhere, it is lost with the container",
+            directory.display()
+        ));
     }
     let opened_directory =
         node::open_directory(&mut settings, cluster_id, args.release_version.as_deref())?;
@@ -179,6 +189,9 @@ fn format_storage_with_options(
     let mut parsed_options = parsed_options.context(FORMAT_OPTIONS)?;
     // A container does this at each start, also on a volume that was lost.
     parsed_options.is_unattended = true;
+    if parsed_options.controllers != format::InitialControllers::None {
+        format::check_no_log_nearby(settings, Some(cluster_id))?;
+    }
     format::format(settings, &parsed_options, now, random)?
         .iter()
         .for_each(|line| print_or_warn(line));
@@ -220,7 +233,7 @@ fn cluster_id(
         return Ok(None);
     }
     // Unlike an id that is given, this one does not show that a new cluster is intended.
-    format::check_no_log_nearby(settings)?;
+    format::check_no_log_nearby(settings, None)?;
     Ok(Some(APACHE_IMAGE_CLUSTER_ID.to_owned()))
 }
 

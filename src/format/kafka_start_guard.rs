@@ -56,7 +56,7 @@ pub fn remove(directory: &Path) -> anyhow::Result<()> {
     remove_result.with_context(|| format!("cannot remove {}", path.display()))
 }
 
-fn is_guard_file(path: &Path) -> bool {
+pub(super) fn is_guard_file(path: &Path) -> bool {
     read_small_file(path).is_ok_and(|text| text == TEXT.as_bytes())
 }
 

@@ -7,8 +7,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 
+use super::bootstrap_checkpoint::LOG_DIRECTORY;
+use super::kafka_start_guard;
 use super::meta_properties::{LogPresence, MetaProperties};
 use crate::ids::BrokerId;
 use crate::text_normalization;
@@ -26,7 +28,15 @@ pub(super) fn refuse_second_log(
     };
     let existing_log =
         adjacent_log_directories(directory).into_iter().find(|(_, meta)| is_same(meta));
-    if let Some((other_dir, MetaProperties { cluster_id, node_id, .. })) = existing_log {
+    if let Some((other_dir, MetaProperties { cluster_id, node_id, log, .. })) = existing_log {
+        ensure!(
+            log != LogPresence::None,
+            "{} is not formatted, but {} holds the metadata log of Apache Kafka's node {}, of cluster {cluster_id}: migrate \
+             that cluster with yakt take-over or yakt migrate-in-place; for another cluster, format {0} with yakt format",
+            directory.display(),
+            other_dir.display(),
+            node_id.0
+        );
         bail!(
             "{} is not formatted, but {other} holds the metadata of cluster {cluster_id}, node {id}: to use it, set \
              log.dirs={other} and node.id={id}; for another cluster, format {0} with yakt format",
@@ -38,7 +48,7 @@ pub(super) fn refuse_second_log(
     Ok(())
 }
 
-/// Directories directly above or below this one that contain a controller's log. Unreadable ones are ignored.
+/// Directories directly above or below this one that contain a log of YAKt, or one of Kafka that is not migrated. Unreadable ones are ignored.
 fn adjacent_log_directories(directory: &Path) -> Vec<(PathBuf, MetaProperties)> {
     let parent =
         fs::canonicalize(directory).ok().and_then(|path| path.parent().map(Path::to_owned));
@@ -46,7 +56,10 @@ fn adjacent_log_directories(directory: &Path) -> Vec<(PathBuf, MetaProperties)> 
         fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     let with_meta = |path: PathBuf| {
         let meta = MetaProperties::read(&path).ok().flatten()?;
-        (meta.log == LogPresence::Begun).then_some((path, meta))
+        let folder = path.join(LOG_DIRECTORY);
+        let is_kafkas = kafka_start_guard::holds_segments(&folder).unwrap_or(false)
+            && !kafka_start_guard::is_guard_file(&folder.join(kafka_start_guard::FILE));
+        (meta.log != LogPresence::None || is_kafkas).then_some((path, meta))
     };
     parent.into_iter().chain(children).filter_map(with_meta).collect()
 }
@@ -66,6 +79,11 @@ mod tests {
         let mut meta = MetaProperties::new("x".to_owned(), BrokerId(1), Uuid::from_u128(1));
         meta.write(parent, 0).unwrap();
         assert!(check(None, 1).is_ok(), "no log was begun there");
+        fs::create_dir(parent.join(LOG_DIRECTORY)).unwrap();
+        fs::write(parent.join(LOG_DIRECTORY).join("00000000000000000000.log"), "").unwrap();
+        assert!(check(Some("x"), 1).unwrap_err().to_string().contains("yakt take-over"));
+        kafka_start_guard::write_beside_log(parent).unwrap();
+        assert!(check(Some("x"), 1).is_ok(), "that log has been migrated");
         meta.log = LogPresence::Begun;
         meta.write(parent, 0).unwrap();
         let error = check(None, 3000).unwrap_err().to_string();
