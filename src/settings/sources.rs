@@ -86,10 +86,15 @@ impl Settings {
                 format!("{missing_keys}; {misspelling}")
             })
         });
-        let mut settings = Self::parse(properties)?;
+        let unsupported = image_variables::unsupported_variables(&environment, kafka_keys);
+        // These variables may have been meant to set what is missing.
+        let with_notes = |error: anyhow::Error| {
+            unsupported.iter().fold(error, |error, note| anyhow::anyhow!("{error:#}. {note}"))
+        };
+        let mut settings = Self::parse(properties).map_err(with_notes)?;
         // Missing keys are the likely cause of the error, so they are reported first.
         if let Err(error) = settings.check_consistency(needs_security) {
-            return Err(missing_keys.map_or(error, anyhow::Error::msg));
+            return Err(with_notes(missing_keys.map_or(error, anyhow::Error::msg)));
         }
         settings.keep_comma_in_directory();
         if file.is_some() && file_properties.is_empty() {
@@ -99,7 +104,7 @@ impl Settings {
         settings.formation_errors.extend(formation_checks::implausible_values(&settings));
         settings.add_startup_notes(kafka_keys);
         settings.notes.extend(misspellings);
-        settings.notes.extend(image_variables::unsupported_variables(&environment, kafka_keys));
+        settings.notes.extend(unsupported);
         Ok(settings)
     }
 

@@ -3,10 +3,16 @@
 use super::supported_keys;
 
 /// The name that was probably meant: equal except for one letter, upper and lower case, or the separators
-/// between the words.
+/// between the words; or without its unit.
 pub fn closest_name<'a>(input: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let input = normalize_name(input);
-    names.into_iter().find(|name| differ_by_one_typo(&input, &normalize_name(name)))
+    names.into_iter().find(|name| {
+        let name = normalize_name(name);
+        differ_by_one_typo(&input, &name)
+            || [&b"ms"[..], b"bytes"]
+                .iter()
+                .any(|unit| name.strip_suffix(*unit) == Some(&input[..]))
+    })
 }
 
 /// The letters of a name, equal for `KAFKA_NODE_ID`, `Node-Id` and `node.id`.
@@ -59,7 +65,8 @@ mod tests {
 
     #[test]
     fn closest_name_tolerates_one_typo() {
-        let names = ["listeners", "node.id", "controller.quorum.voters", "process.roles"];
+        let names =
+            ["listeners", "node.id", "controller.quorum.voters", "process.roles", "a.wait.ms"];
         for (input, expected) in [
             ("controller.quorum.voter", Some("controller.quorum.voters")),
             ("controler.quorum.voters", Some("controller.quorum.voters")),
@@ -70,6 +77,7 @@ mod tests {
             ("ndoe.id", Some("node.id")),
             ("listener", Some("listeners")),
             ("process.role", Some("process.roles")),
+            ("A_WAIT", Some("a.wait.ms")),
             ("listening", None),
             ("log4j.rootLogger", None),
             ("id", None),
