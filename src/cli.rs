@@ -39,7 +39,7 @@ mod tail;
 mod take_over;
 mod cluster_args;
 mod parse_arguments;
-mod voters;
+pub(crate) mod voters;
 mod waiting;
 
 use std::io::{self, Write};

@@ -38,14 +38,30 @@ pub(crate) struct ActiveQuorum {
     leader_address: HostAndPort,
 }
 
+/// A controller has answered, but no leader has.
+#[derive(Debug, thiserror::Error)]
+#[error("no active controller has described the quorum")]
+pub(crate) struct NoActiveController;
+
 impl ActiveQuorum {
+    /// These controllers and all voters, on the listener at which the leader has answered. The given ones may leave the quorum.
+    pub(crate) fn all_controllers(&self, given: &BootstrapControllers) -> BootstrapControllers {
+        let endpoints = || self.description.voters.iter().flat_map(|voter| &voter.endpoints);
+        let listener = endpoints().find(|it| it.port == self.leader_address.1).map(|it| &it.name);
+        let voters = endpoints().filter(|it| Some(&it.name) == listener);
+        let voters = voters.map(|it| (it.host.clone(), it.port));
+        let mut servers = given.servers.clone();
+        servers.extend(voters.filter(|it| !given.servers.contains(it)));
+        BootstrapControllers { servers, security: given.security.clone() }
+    }
+
     pub(crate) async fn find(controllers: &BootstrapControllers) -> Result<Self> {
         let (controllers, cluster_id) =
             with_leader_first(controllers).await?.ok_or_else(write_refusal)?;
         let (leader_address, description) =
             find_leader(&controllers.security, &controllers.servers)
                 .await
-                .context("no active controller has described the quorum")?;
+                .context(NoActiveController)?;
         Ok(Self { cluster_id, description, leader_address })
     }
 
@@ -65,7 +81,7 @@ pub(crate) fn request_to_add(settings: Settings) -> Result<AddRaftVoterRequest> 
     let directory = &settings.metadata_log_dir;
     let owner = MetaProperties::read(directory)?.with_context(|| {
         format!(
-            "{} is not formatted: run this command on the host of the new controller, after it has started",
+            "{} is not formatted: run this command on the host of the new controller, with its properties file, after it has started",
             directory.display()
         )
     })?;
@@ -84,6 +100,11 @@ pub(crate) async fn attempt_change(
         ControllerChange::AddVoter(request) if quorum.has_added(request) => (0, None),
         ControllerChange::AddVoter(request) => {
             let response = leader.send(0, &**request).await?;
+            // The description has only committed voters.
+            let voter = quorum.voter(BrokerId(request.voter_id));
+            if response.error_code == ResponseError::DuplicateVoter.code() && voter.is_none() {
+                return Ok(ChangeOutcome::Pending("The change is not committed yet".to_owned()));
+            }
             (response.error_code, response.error_message)
         }
         ControllerChange::RemoveVoter(id) => {
@@ -116,7 +137,7 @@ pub(crate) async fn attempt_change(
 }
 
 fn outcome_of_response(code: i16, message: Option<StrBytes>) -> ChangeOutcome {
-    use ResponseError::{NotController, NotLeaderOrFollower, RequestTimedOut};
+    use ResponseError::{NotController, NotLeaderOrFollower, RequestTimedOut, VoterNotFound};
     let error = ResponseError::try_from_code(code);
     let Some(error) = error.filter(|error| *error != CONTROLLER_ID_NOT_REGISTERED) else {
         return ChangeOutcome::Done;
@@ -124,7 +145,9 @@ fn outcome_of_response(code: i16, message: Option<StrBytes>) -> ChangeOutcome {
     let message = message.filter(|text| !text.is_empty());
     let text = message.map_or_else(|| format!("{error:?}"), |text| text.to_string());
     match error {
-        RequestTimedOut | NotLeaderOrFollower | NotController => ChangeOutcome::Pending(text),
+        RequestTimedOut | NotLeaderOrFollower | NotController | VoterNotFound => {
+            ChangeOutcome::Pending(text)
+        }
         _ => ChangeOutcome::Refused(Refusal::new(error, text)),
     }
 }

@@ -163,6 +163,9 @@ fn format_topic(topic: &MissingTopic) -> String {
 /// A majority of the voters has all acknowledged records.
 fn format_missing_records(plan: &RecoveryPlan) -> String {
     let voter_ids: Vec<_> = plan.found_voters().map(|voter| voter.id).collect();
+    if !plan.lacks.is_empty() {
+        return "The copies are of different logs. The records of those that are not selected would be lost.".to_owned();
+    }
     if voter_ids.len() > plan.voters.len() / 2 {
         let other = if plan.left_out().is_some() { "other " } else { "" };
         return format!(

@@ -29,11 +29,17 @@ static REPORTED_SUBJECTS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 pub(super) struct TimeLimit {
     started_at: Instant,
     length: Duration,
+    /// Says why the command waits.
+    report: fn(&str),
 }
 
 impl TimeLimit {
     pub(super) fn new(length: Duration) -> Self {
-        Self { started_at: Instant::now(), length }
+        Self { started_at: Instant::now(), length, report: print_waiting }
+    }
+
+    pub(super) fn reporting_to(self, report: fn(&str)) -> Self {
+        Self { report, ..self }
     }
 
     /// Without the option it is over at once, and without a time never.
@@ -60,7 +66,7 @@ impl TimeLimit {
                 result.as_ref().map_or_else(|error| Some(format!("{error:#}")), &obstacle);
             let Some(message) = message else { break };
             if message != last_message {
-                print_waiting(&message);
+                (self.report)(&message);
                 last_message = message;
             }
             tokio::time::sleep(POLL_INTERVAL).await;

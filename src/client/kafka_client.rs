@@ -38,8 +38,7 @@ const ROUND_TRIPS: usize = 5;
 /// Maximum size of a response.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The error if a listener closes the connection without a response.
-const CLOSED: &str =
-    "it closed the connection; it may require TLS or authentication (--command-config)";
+const CLOSED: &str = "it closed the connection; it may require TLS or authentication (--command-config), or be a removed controller without a leader";
 /// Version of Metadata requests: the first that can name no topics and prevent their creation.
 pub(crate) const METADATA_VERSION: i16 = 12;
 /// The first version of DescribeQuorum with the addresses of the voters; Kafka 3.9 added it.

@@ -37,6 +37,7 @@ use crate::rules::policy::{TopicPolicy, outdated_voters};
 
 pub(crate) use broker_faults::BrokerEvidence;
 pub(crate) use evaluation::evaluate_with_evidence;
+pub(crate) use evaluation::is_unresponsive;
 pub use evaluation::{
     ClusterCondition, DISK_LOW_BYTES, NodeCondition, evaluate, low_disk_bytes, max_items_evaluated,
 };

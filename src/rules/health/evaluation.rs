@@ -200,7 +200,7 @@ impl ClusterCondition<'_> {
     }
 }
 
-pub(super) fn is_unresponsive(voter: Option<&ReplicaState>, now: Millis) -> bool {
+pub(crate) fn is_unresponsive(voter: Option<&ReplicaState>, now: Millis) -> bool {
     voter.is_none_or(|voter| now - voter.last_fetch_ms > VOTER_FETCH_TIMEOUT_MS)
 }
 
