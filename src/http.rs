@@ -481,9 +481,6 @@ pub struct HttpServer {
     shutdown_sender: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
     _worker: Worker,
-    /// The simulation calls it without a listener.
-    #[cfg(test)]
-    pub(crate) router: Router,
 }
 
 /// The thread that serves HTTP and nothing else, so that a slow response delays neither brokers nor
@@ -560,7 +557,10 @@ pub async fn start(
     let api_listener_count = context.settings.yakt_http_listeners.len();
     let metrics_router = (listeners.len() > api_listener_count)
         .then(|| monitoring_router(context.clone(), security.token_validator.clone()));
-    let router = router(context, security.token_validator.clone());
+    let router = match api_listener_count {
+        0 => Router::new(),
+        _ => router(context, security.token_validator.clone()),
+    };
     let worker = Worker::start()?;
     let connections_max = connections::connections_max(listeners.len());
     for (index, (port, listener)) in ports.into_iter().zip(listeners).enumerate() {
@@ -579,12 +579,5 @@ pub async fn start(
             shutdown.clone(),
         )));
     }
-    Ok(HttpServer {
-        addresses,
-        shutdown_sender,
-        tasks,
-        _worker: worker,
-        #[cfg(test)]
-        router,
-    })
+    Ok(HttpServer { addresses, shutdown_sender, tasks, _worker: worker })
 }

@@ -22,6 +22,7 @@ mod voter_addresses;
 mod wait_for_broker_shutdown;
 mod quorum_adapters;
 mod controller_registration;
+mod start_line;
 pub(crate) mod state_log;
 mod systemd;
 mod jwks_refresh;
@@ -206,6 +207,8 @@ impl RunningNode {
         let https = security.web();
         let kafka_listeners = wire::start(kafka, wire_context(&quorum, &context), security)?;
         let http_server = http::start(http_ports, context.clone(), https).await?;
+        let start_line = start_line::log_when_started(quorum.note_listening(), context.clone());
+        quorum.fault().spawn_vital("the wait for the start", start_line);
         Ok(Self {
             settings,
             quorum,
@@ -248,8 +251,8 @@ impl RunningNode {
     }
 
     #[cfg(test)]
-    pub(crate) fn http_server(&self) -> &HttpServer {
-        &self.http_server
+    pub(crate) fn http_context(&self) -> http::HttpContext {
+        self.http_context.clone()
     }
 
     pub(crate) async fn stop(mut self) -> anyhow::Result<()> {

@@ -15,7 +15,7 @@
 //! | [`snapshot`] | snapshots of the image: written, read, kept, sent to other controllers |
 //! | [`apply`] | from a proposal to its outcome: committed entries change the image; the leader barrier; retention |
 //! | [`peers`] | connections between controllers, and which of them are accepted |
-//! | [`membership`] | bootstrap of the quorum, joining, adding and removing voters |
+//! | [`membership`] | the state machine that decides when this node begins a log, observes and joins; changes of the voters |
 //! | [`leadership`] | the state machine that decides when this node follows, campaigns, leads and resigns |
 //! | [`comparison`] | the clocks and the states of the voters, compared with each other |
 //! | [`offline`] | the store of a node that does not run |
@@ -56,7 +56,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use openraft::{Raft, ReadPolicy};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::controller::forwarded_request_codec::CHANGE_KEY;
@@ -86,6 +86,7 @@ use log::open_store::LogStore;
 use membership::add_remove_voters::VoterManager;
 pub use membership::bootstrap_check::voters_with_log;
 pub(crate) use membership::join::request_to_add_node;
+pub(crate) use membership::machine::StartCondition;
 pub(crate) use membership::voter_change_log_lines::BROKER_REPAIR_SECTION;
 pub use offline::committed_state::{OfflineStore, accept_loss, is_empty, known_directory};
 pub use offline::import_log::import_log;
@@ -125,6 +126,7 @@ struct QuorumInner {
     peer_server: Arc<PeerServer>,
     voter_manager: VoterManager,
     latencies: Latencies,
+    start_condition: watch::Receiver<StartCondition>,
     replica_rows: ReplicaRows,
     leadership_driver: LeadershipDriver,
     leadership: Leadership,
@@ -183,6 +185,7 @@ pub(crate) async fn send_versioned_request(
 pub fn is_log_file(name: &str) -> bool {
     [log::store_layout::STORE_DIR, log::quorum_state::FILE, peers::hard_states_file::FILE]
         .contains(&name)
+        || name == membership::driver::SIGHTING_FILE
         || snapshot::is_snapshot_file(name)
 }
 
@@ -200,6 +203,12 @@ impl Quorum {
     /// The clock that the quorum was started with, corrected by those of the other voters. The whole node uses it.
     pub(crate) fn clock(&self) -> Arc<QuorumClock> {
         Arc::clone(self.0.latencies.identities.clock())
+    }
+
+    /// Notes that the listeners accept connections. Returns what else this node needs before it logs that it has started.
+    pub(crate) fn note_listening(&self) -> watch::Receiver<StartCondition> {
+        self.0.latencies.identities.edit_signs(|signs| signs.is_listening = true);
+        self.0.start_condition.clone()
     }
 
     /// The sync times and round trips of this node.

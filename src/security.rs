@@ -186,6 +186,12 @@ impl ConnectionSecurity {
         default_security.tls.is_some() || default_security.sasl.is_some()
     }
 
+    /// Whether a connection to others gives them a password or a token.
+    pub(crate) fn sends_secret(&self) -> bool {
+        let sasl = self.at(&self.0.default_listener).sasl;
+        sasl.is_some_and(|keys| keys.outbound.is_some() && !keys.logs_in_by_scram())
+    }
+
     /// Whether a connection to others logs in with SCRAM.
     pub fn logs_in_by_scram(&self) -> bool {
         self.at(&self.0.default_listener).sasl.is_some_and(|keys| keys.logs_in_by_scram())

@@ -241,7 +241,22 @@ impl HttpContext {
         to_http_result(self.submit_write(YaktRequest::Nothing, Caller::internal()).await.map(drop))
     }
 
-    /// The same, but it also fails if the leader blocks a diverged broker.
+    /// Whether this node has all that its leader had decided when it was called.
+    pub(crate) async fn has_caught_up(&self) -> bool {
+        let state = self.current_state();
+        let is_current = state.quorum.leader.is_some()
+            && state.image.last_epoch() == state.quorum.epoch
+            && state.image.features().metadata_version().is_some();
+        is_current && (state.quorum.active || self.catch_up_with_leader().await.is_ok())
+    }
+
+    /// Whether the committed voters have this node with its directory.
+    pub(crate) fn has_own_vote(&self) -> bool {
+        let own_key = (self.settings.node_id, self.settings.directory_id);
+        self.current_state().quorum.voters.iter().any(|it| (it.id, it.directory_id) == own_key)
+    }
+
+    /// Waits like [`Self::catch_up_with_leader`], but also fails if the leader blocks a diverged broker.
     pub(super) async fn check_ready(&self) -> Result<(), HttpError> {
         match self.submit_write(YaktRequest::Ready, Caller::internal()).await {
             // A leader of an older version does not know this request.

@@ -1,5 +1,7 @@
 //! Liveness and readiness of this node.
 
+use std::sync::atomic::Ordering;
+
 use axum::extract::State;
 use axum::http::StatusCode;
 use serde::Serialize;
@@ -31,7 +33,7 @@ pub(super) async fn get_healthz(State(context): State<HttpContext>) -> JsonReply
 }
 
 /// `GET /readyz`: a leader is known, and this node has everything that the leader had committed a moment ago,
-/// which takes a round trip to the leader. No sync of its log may hang. A configured voter must be one. The leader must not block any diverged broker, and no other controller
+/// which takes a round trip to the leader. No sync of its log may hang. A configured voter must be one. The leader must not block any diverged broker, and no other member
 /// may have a diverged log.
 pub(super) async fn get_readyz(
     State(context): State<HttpContext>,
@@ -57,7 +59,9 @@ async fn check_readiness(context: &HttpContext) -> Result<(), HttpError> {
     if state.is_transferred() {
         return Err(unready(refusal::quorum_handed_over().text.into_owned()));
     }
-    if let Some(divergence) = &state.divergence {
+    if let Some(divergence) = &state.divergence
+        && !context.metrics.quorum.do_members_agree.load(Ordering::Relaxed)
+    {
         return Err(unready(format!("{divergence}.")));
     }
     let sync_running_ms = context.metrics.quorum.sync_running_ms.get();
@@ -78,20 +82,24 @@ async fn check_readiness(context: &HttpContext) -> Result<(), HttpError> {
     }
     context.check_ready().await?;
     // Only the state after catching up has the current voters. No other voter may stop while this one is missing.
-    if is_missing_voter(context) {
+    let mut configured_voters = context.settings.controller_quorum_voters.iter();
+    if configured_voters.any(|voter| voter.0 == context.settings.node_id) && lacks_vote(context) {
         return Err(unready(
             "This node is not a voter, although controller.quorum.voters names it.".to_owned(),
+        ));
+    }
+    if context.metrics.quorum.needs_vote.load(Ordering::Relaxed) && lacks_vote(context) {
+        return Err(unready(
+            "This node is not a voter: it is being added, or was removed.".to_owned(),
         ));
     }
     Ok(())
 }
 
-/// Whether this node is a configured voter, but the voter set lacks it or has its lost directory.
-fn is_missing_voter(context: &HttpContext) -> bool {
+/// Whether the voter set lacks this node, or has its lost directory.
+fn lacks_vote(context: &HttpContext) -> bool {
     let (id, directory_id) = (context.settings.node_id, context.settings.directory_id);
     let state = context.current_state();
     let mut matching_voters = state.quorum.voters.iter().filter(|voter| voter.id == id);
-    context.settings.controller_quorum_voters.iter().any(|voter| voter.0 == id)
-        && !matching_voters
-            .any(|voter| voter.directory_id.is_nil() || voter.directory_id == directory_id)
+    !matching_voters.any(|voter| voter.directory_id.is_nil() || voter.directory_id == directory_id)
 }

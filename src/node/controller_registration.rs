@@ -77,8 +77,12 @@ async fn keep_registered<F: Future<Output = Result<()>>>(
     }
 }
 
+/// An observer does not register, because its registration would outlast it, and block upgrades of the feature levels.
 fn can_register(state: &PublishedState) -> bool {
-    state.quorum.leader.is_some() && metadata_version(&state.image) >= gate::CONTROLLER_REGISTRATION
+    let is_observer = !state.quorum.voters.is_empty() && !state.quorum.votes();
+    state.quorum.leader.is_some()
+        && !is_observer
+        && metadata_version(&state.image) >= gate::CONTROLLER_REGISTRATION
 }
 
 fn registration_request(

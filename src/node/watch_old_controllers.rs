@@ -27,6 +27,10 @@ pub(super) async fn watch_old_controllers(
     state_receiver: watch::Receiver<Arc<PublishedState>>,
     metrics: Arc<Metrics>,
 ) {
+    // After a recovery, these are the addresses of lost hosts, which may have new owners.
+    if !settings.left_behind.is_empty() && security.sends_secret() {
+        return;
+    }
     let mut last_log_time: Option<Instant> = None;
     loop {
         let epoch = state_receiver.borrow().quorum.epoch;

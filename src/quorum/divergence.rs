@@ -6,6 +6,9 @@
 //! the epoch of a record or an entry at its position. All releases keep the start of every epoch, also in snapshots.
 //! So nothing new has to be stored, and a log stays recognizable when it is upgraded, rolled back, recovered or migrated.
 //!
+//! Logs that begin at the same moment, or from the same copy, do share an epoch. They are recognized by two leaders of one epoch, or
+//! by two working quorums without a common voter ([`QuorumStanding`]).
+//!
 //! | contact | check |
 //! |---|---|
 //! | start; every two seconds; request to join | both report where their committed records end ([`LogReport`]) |
@@ -25,6 +28,8 @@ use tokio::time::Instant;
 
 use super::encoding::byte_reader::ByteReader;
 use super::encoding::peer_messages::ReplicaKey;
+use super::encoding::raft_values;
+use super::openraft_types::Member;
 use super::publisher::Publisher;
 use crate::feed::metadata_log::MetadataLog;
 use crate::ids::{Epoch, Offset, Uuid};
@@ -101,6 +106,42 @@ impl LogReport {
     }
 }
 
+/// What a controller reports about its quorum. Releases up to 055ce0a7 send none, and serve no observers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct QuorumStanding {
+    /// It is about to begin a log alone.
+    pub(super) is_lone_voter: bool,
+    /// Its leader, if it has records of that leader's epoch.
+    pub(super) leader: Option<Member>,
+    /// The directories of that leader's voters.
+    voters: Vec<Uuid>,
+}
+
+impl QuorumStanding {
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend([u8::from(self.is_lone_voter), u8::from(self.leader.is_some())]);
+        self.leader.iter().for_each(|leader| raft_values::write_member(out, leader));
+        out.put_u16(self.voters.len() as u16);
+        self.voters.iter().for_each(|directory| out.put_u128(directory.as_u128()));
+    }
+
+    pub(super) fn decode(input: &mut ByteReader) -> Result<Option<Self>> {
+        if input.0.is_empty() {
+            return Ok(None);
+        }
+        let is_lone_voter = input.read_bool()?;
+        let leader = input.read_bool()?.then(|| input.read_member()).transpose()?;
+        let voters = (0..input.read_u16()?).map(|_| input.read_uuid()).collect::<Result<_>>()?;
+        Ok(Some(Self { is_lone_voter, leader, voters }))
+    }
+
+    /// Whether both have a leader, and no voter in common.
+    pub(super) fn is_other_quorum(&self, other: &Self) -> bool {
+        let is_common = |it: &Uuid| !it.is_nil() && other.voters.contains(it);
+        self.leader.is_some() && other.leader.is_some() && !self.voters.iter().any(is_common)
+    }
+}
+
 /// What this node knows about the logs of other controllers. Clones share one state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Divergence(Arc<Inner>);
@@ -110,7 +151,7 @@ struct Inner {
     local_log: OnceLock<LocalLog>,
     /// The leader to which this node cannot connect.
     unreachable_leader: Mutex<Option<u64>>,
-    peers: Mutex<BTreeMap<u64, PeerLog>>,
+    peers: Mutex<BTreeMap<ReplicaKey, PeerLog>>,
 }
 
 /// This node's log, as published.
@@ -123,11 +164,9 @@ struct LocalLog {
 
 #[derive(Debug)]
 struct PeerLog {
-    directory_id: Uuid,
     relation: Relation,
-    position: Option<LogPosition>,
-    is_formatted: bool,
-    cannot_reach_leader: bool,
+    report: Option<LogReport>,
+    standing: Option<QuorumStanding>,
     last_contact: Instant,
 }
 
@@ -145,10 +184,37 @@ impl Divergence {
         LogOutline { position, metadata_log: published_state.log.clone() }
     }
 
+    /// The quorum of this node.
+    pub(super) fn own_standing(&self, is_lone_voter: bool) -> QuorumStanding {
+        let Some(local_log) = self.0.local_log.get() else { return QuorumStanding::default() };
+        let state = local_log.publisher.current_state();
+        let is_current = state.image.last_epoch() == state.quorum.epoch && !state.is_transferred();
+        QuorumStanding {
+            is_lone_voter,
+            leader: state.quorum.leader_voter().filter(|_| is_current).map(Member::from),
+            voters: state.quorum.voters.iter().map(|voter| voter.directory_id).collect(),
+        }
+    }
+
+    pub(super) fn set_standing(&self, from: ReplicaKey, standing: Option<QuorumStanding>) {
+        lock(&self.0.peers).entry(from).and_modify(|peer| peer.standing = standing);
+    }
+
+    pub(super) fn standing_of(&self, peer: ReplicaKey) -> Option<QuorumStanding> {
+        lock(&self.0.peers).get(&peer)?.standing.clone()
+    }
+
+    /// The newest report of a node, whatever its directory.
+    fn last_report(&self, node: u64) -> LogReport {
+        let peers = lock(&self.0.peers);
+        let peers = peers.iter().filter(|(key, _)| key.node_id == node).map(|(_, peer)| peer);
+        peers.max_by_key(|peer| peer.last_contact).and_then(|peer| peer.report).unwrap_or_default()
+    }
+
     /// The report to this controller.
     pub(super) fn report_for_peer(&self, to: ReplicaKey) -> LogReport {
         let peers = lock(&self.0.peers);
-        let peer = peers.get(&to.node_id).filter(|peer| peer.directory_id == to.directory_id);
+        let peer = peers.get(&to);
         LogReport {
             position: self.local_log().position,
             relation: peer.map(|peer| peer.relation).unwrap_or_default(),
@@ -188,17 +254,17 @@ impl Divergence {
 
     /// Whether this node reported that it follows this one but cannot connect to it.
     pub(super) fn cannot_reach_leader(&self, node: u64) -> bool {
-        lock(&self.0.peers).get(&node).is_some_and(|peer| peer.cannot_reach_leader)
+        self.last_report(node).cannot_reach_leader
     }
 
     /// Whether this node reported that an administrator formatted its directory.
     pub(super) fn is_formatted(&self, node: u64) -> bool {
-        lock(&self.0.peers).get(&node).is_some_and(|peer| peer.is_formatted)
+        self.last_report(node).is_formatted
     }
 
     /// Notes that data from this controller contradicts what is committed here.
-    pub(super) fn mark_diverged(&self, from: ReplicaKey) {
-        self.update_peer(from, Some(Relation::Diverged), None);
+    pub(super) fn mark_diverged(&self, from: ReplicaKey, report: Option<&LogReport>) -> Relation {
+        self.update_peer(from, Some(Relation::Diverged), report)
     }
 
     /// Stores new findings, if there are any, and returns the current relation.
@@ -209,31 +275,21 @@ impl Divergence {
         report: Option<&LogReport>,
     ) -> Relation {
         let mut peers = lock(&self.0.peers);
-        let previous_peer =
-            peers.get(&from.node_id).filter(|peer| peer.directory_id == from.directory_id);
-        let relation_before = previous_peer.map(|previous_peer| previous_peer.relation);
+        let previous = peers.remove(&from);
+        let relation_before = previous.as_ref().map(|peer| peer.relation);
         let relation = new_relation.or(relation_before).unwrap_or_default();
-        let position = report.map(|report| report.position).or_else(|| previous_peer?.position);
-        let is_formatted = report.is_some_and(|report| report.is_formatted);
-        let cannot_reach_leader = report.is_some_and(|report| report.cannot_reach_leader);
-        let has_changed = relation_before != Some(relation);
-        if peers.len() >= PEERS_MAX && !peers.contains_key(&from.node_id) {
+        if previous.is_none() && report.is_some_and(|report| report.position.end_offset == 0) {
+            // An empty directory has probably taken the place of the old one.
+            peers.retain(|key, _| key.node_id != from.node_id);
+        }
+        if peers.len() >= PEERS_MAX {
             return relation;
         }
-        let directory_id = from.directory_id;
-        let last_contact = Instant::now();
-        peers.insert(
-            from.node_id,
-            PeerLog {
-                directory_id,
-                relation,
-                position,
-                is_formatted,
-                cannot_reach_leader,
-                last_contact,
-            },
-        );
-        if has_changed {
+        let (last_report, standing) =
+            previous.map(|it| (it.report, it.standing)).unwrap_or_default();
+        let report = report.copied().or(last_report);
+        peers.insert(from, PeerLog { relation, report, standing, last_contact: Instant::now() });
+        if relation_before != Some(relation) {
             if relation == Relation::Diverged
                 && let Some(message) = self.divergence_message(&peers)
             {
@@ -246,30 +302,27 @@ impl Divergence {
 
     /// Whether this controller has a diverged log. Also notes that it is still running.
     pub(super) fn has_diverged(&self, from: ReplicaKey) -> bool {
-        let mut peers = lock(&self.0.peers);
-        let peer =
-            peers.get_mut(&from.node_id).filter(|peer| peer.directory_id == from.directory_id);
-        peer.is_some_and(|peer| {
+        lock(&self.0.peers).get_mut(&from).is_some_and(|peer| {
             peer.last_contact = Instant::now();
             peer.relation == Relation::Diverged
         })
     }
 
-    /// Whether a node had a diverged log at its last contact, whatever its directory.
-    pub(super) fn is_node_diverged(&self, node: u64) -> bool {
-        lock(&self.0.peers).get(&node).is_some_and(|peer| peer.relation == Relation::Diverged)
+    /// Whether a node had a diverged log at its last contact. A nil directory id stands for any.
+    pub(super) fn is_node_diverged(&self, node: u64, directory: Uuid) -> bool {
+        lock(&self.0.peers).iter().any(|(key, peer)| {
+            (key.node_id, peer.relation) == (node, Relation::Diverged)
+                && (directory.is_nil() || directory == key.directory_id)
+        })
     }
 
     /// Removes controllers that have stopped.
     pub(super) fn remove_stopped_peers(&self) {
         let mut peers = lock(&self.0.peers);
-        let has_stopped = |peer: &PeerLog| {
-            peer.relation == Relation::Diverged && peer.last_contact.elapsed() > PEER_TIMEOUT
-        };
-        let stopped_nodes: Vec<u64> =
-            peers.iter().filter(|(_, peer)| has_stopped(peer)).map(|(node, _)| *node).collect();
-        for node in stopped_nodes {
-            peers.remove(&node);
+        let stopped: Vec<_> =
+            peers.extract_if(.., |_, peer| peer.last_contact.elapsed() > PEER_TIMEOUT).collect();
+        for (key, _) in stopped.iter().filter(|(_, peer)| peer.relation == Relation::Diverged) {
+            let node = key.node_id;
             tracing::info!("controller {node}, which has a diverged metadata log, has stopped");
             self.publish_divergence(&peers);
         }
@@ -283,7 +336,7 @@ impl Divergence {
     }
 
     /// Publishes the findings.
-    fn publish_divergence(&self, peers: &BTreeMap<u64, PeerLog>) {
+    fn publish_divergence(&self, peers: &BTreeMap<ReplicaKey, PeerLog>) {
         let Some(local_log) = self.0.local_log.get() else { return };
         let message = self.divergence_message(peers).map(Arc::from);
         if local_log.publisher.current_state().divergence != message {
@@ -292,24 +345,22 @@ impl Divergence {
     }
 
     /// The message about diverged controllers with the remedy; `None` if there are none.
-    fn divergence_message(&self, peers: &BTreeMap<u64, PeerLog>) -> Option<String> {
+    fn divergence_message(&self, peers: &BTreeMap<ReplicaKey, PeerLog>) -> Option<String> {
         let local_log = self.0.local_log.get()?;
         let position_text = |position: &LogPosition| {
             format!(" (up to offset {}, epoch {})", position.end_offset, position.epoch)
         };
         let diverged_peers = peers.iter().filter(|(_, peer)| peer.relation == Relation::Diverged);
-        let diverged_peers = diverged_peers.map(|(node, peer)| {
-            format!(
-                "controller {node}{}",
-                peer.position.as_ref().map(position_text).unwrap_or_default()
-            )
+        let diverged_peers = diverged_peers.map(|(key, peer)| {
+            let position = peer.report.map(|report| position_text(&report.position));
+            format!("controller {}{}", key.node_id, position.unwrap_or_default())
         });
         let diverged_peers: Vec<_> = diverged_peers.collect();
         (!diverged_peers.is_empty()).then(|| {
             format!(
                 "Controller {}{} and {} have different metadata logs of the same cluster. They do not replicate to each \
-                 other or vote for each other. Keep the data directories of all. To choose the log to continue with, stop the \
-                 controllers and compare their directories with yakt recover, which changes nothing until it is confirmed",
+                 other or vote for each other. Keep the data directories of all. Before you stop a controller or run yakt recover, \
+                 read \"Two metadata logs of one cluster\" in docs/recover.md",
                 local_log.node_id,
                 position_text(&self.local_log().position),
                 diverged_peers.join(" and ")
@@ -443,11 +494,18 @@ mod tests {
         let (divergence, _, publisher) = node_with_log(1, &[(100, 50)]);
         let (other_node, other_id, _) = node_with_log(3, &[(900, 5)]);
         divergence.on_log_report(other_id, Some(&other_node.report_for_peer(other_id)), None);
-        assert!(divergence.is_node_diverged(3) && publisher.current_state().divergence.is_some());
+        assert!(!divergence.is_node_diverged(3, Uuid::from_u128(9)));
+        assert!(
+            divergence.is_node_diverged(3, Uuid::nil())
+                && publisher.current_state().divergence.is_some()
+        );
         let wiped_replica = ReplicaKey { directory_id: Uuid::from_u128(9), ..other_id };
         assert!(!divergence.has_diverged(wiped_replica));
         divergence.on_log_report(wiped_replica, Some(&LogReport::default()), None);
-        assert!(!divergence.is_node_diverged(3) && publisher.current_state().divergence.is_none());
+        assert!(
+            !divergence.is_node_diverged(3, Uuid::nil())
+                && publisher.current_state().divergence.is_none()
+        );
     }
 
     #[test]

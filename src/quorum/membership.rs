@@ -1,7 +1,12 @@
-//! The voter set: bootstrap of the quorum, joining, adding and removing voters, shutdown.
+//! The voter set: bootstrap of the quorum, joining, adding and removing voters, shutdown. Begin at [`machine`].
 
 pub(super) mod add_remove_voters;
 pub(super) mod bootstrap_check;
+pub(super) mod driver;
+mod known_servers;
+pub(super) mod machine;
+pub(super) mod observers;
+mod repairs;
 pub(super) mod peer_comparison;
 pub(super) mod peer_status_exchange;
 pub(super) mod join;

@@ -4,17 +4,19 @@ use std::io;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 use openraft::{LogIdOptionExt, Raft};
 
 use super::apply::state_machine::StateMachine;
-use super::comparison::comparison_report::ComparisonReport;
-use super::divergence::{LogReport, OtherLog};
+use super::divergence::OtherLog;
 use super::encoding::byte_reader::ByteReader;
 use super::encoding::log_format_version::{self, NewerFormatError};
 use super::encoding::peer_messages;
-use super::encoding::peer_messages::{HelloResponse, PeerRequestHeader, PeerStatus, SnapshotStep};
+use super::encoding::peer_messages::{
+    AppendResponse, HelloResponse, PeerRequestHeader, PeerStatus, ReplicaKey, SnapshotStep,
+};
 use super::encoding::raft_values;
 use super::fault_handler::FaultHandler;
 use super::leadership::driver::LeadershipDriver;
@@ -23,9 +25,9 @@ use super::leadership::machine::LeadershipEvent;
 use super::log::raft_log_storage::RaftLog;
 use super::membership::add_remove_voters::VoterManager;
 use super::membership::detect_quorum_shutdown::QuorumShutdown;
-use super::membership::{peer_comparison, peer_status_exchange};
+use super::membership::observers::{FetchedDataSink, ObserverFeed};
+use super::membership::peer_status_exchange;
 use super::openraft_types::{TypeConfig, Vote, log_term};
-use super::peers::hard_states::HardStateMessage;
 use super::peers::identity_check::PeerIdentities;
 use super::peers::replication_receiver::ReplicationReceiver;
 
@@ -37,6 +39,7 @@ pub(super) struct PeerServer {
     pub(super) log: RaftLog,
     pub(super) shutdown: QuorumShutdown,
     pub(super) voter_manager: VoterManager,
+    pub(super) observers: ObserverFeed,
     /// The configured voters, as text ([`super::membership::quorum_bootstrap`]).
     pub(super) voters_text: String,
     pub(super) fault_handler: FaultHandler,
@@ -85,19 +88,47 @@ impl PeerServer {
             version == peer_messages::request_version(key),
             self.refuse_as_too_old(header, &format!("request {key} of version {version}"))
         );
-        ensure_accepted(self.identities.admit_request(header))?;
+        let status = self.identities.admit_request(header);
+        if (key, status) == (peer_messages::APPEND, PeerStatus::OtherIdentity)
+            && header.to.node_id == self.identities.local_key().node_id
+        {
+            self.identities.edit_signs(|signs| signs.is_called_as_member = true);
+        }
+        ensure_accepted(status)?;
         // With these two requests a diverged controller learns about it, and learns when it is over.
         let is_status_request = matches!(key, peer_messages::HELLO | peer_messages::FORMATS);
         ensure!(
             is_status_request || !self.identities.divergence().has_diverged(header.from),
             REFUSED
         );
+        if matches!(key, peer_messages::APPEND | peer_messages::SNAPSHOT)
+            && !self.identities.hard_states().accepts_entries_of(header.from.node_id)
+        {
+            self.identities.exchange_signal().notify_one();
+            return Err(REFUSED.into());
+        }
         match key {
-            peer_messages::APPEND => self.handle_append(header, &mut input).await,
+            peer_messages::APPEND => {
+                self.identities.note_call_of_leader();
+                let response = self.handle_append(header, &mut input).await?;
+                Ok(self.acceptance_response(|out| {
+                    peer_messages::write_append_response(out, &response)
+                }))
+            }
+            peer_messages::OBSERVE => {
+                let vote = self.observers.admit(header.from).map_err(RefusedAs)?;
+                let body = self.observers.serve(header.from, vote, &mut input).await?;
+                // The observer may have become a member while its request waited.
+                self.observers.admit(header.from).or(Err(REFUSED))?;
+                Ok(self.acceptance_response(|out| out.extend(body)))
+            }
             peer_messages::VOTE | peer_messages::PRE_VOTE => {
                 self.handle_vote(key, header, &mut input).await
             }
-            peer_messages::SNAPSHOT => self.handle_snapshot(header, &mut input).await,
+            peer_messages::SNAPSHOT => {
+                let step = peer_messages::read_snapshot_request(&mut input)?;
+                self.handle_snapshot(header, step).await
+            }
             peer_messages::TRANSFER_LEADER => {
                 let request = peer_messages::read_transfer_request(&mut input)?;
                 let (vote, successor) = (*request.from_leader(), *request.to_node_id());
@@ -137,7 +168,7 @@ impl PeerServer {
         &self,
         header: &PeerRequestHeader,
         input: &mut ByteReader,
-    ) -> Result<Bytes> {
+    ) -> Result<AppendResponse> {
         self.identities.note_leader_contact();
         let request = match peer_messages::read_append_request(
             input,
@@ -152,8 +183,7 @@ impl PeerServer {
         ensure!(!has_later_term(&request) && has_consecutive_entries(&request), REFUSED);
         ensure!(!self.log.contradicts_committed(&request), self.refuse_as_diverged(header));
         self.leadership.notify(LeadershipEvent::LeaderRequest(request.vote));
-        let response = self.replication_receiver.append_entries(request).await.or(Err(STOPPING))?;
-        Ok(self.acceptance_response(|out| peer_messages::write_append_response(out, &response)))
+        Ok(self.replication_receiver.append_entries(request).await.or(Err(STOPPING))?)
     }
 
     async fn handle_vote(
@@ -175,9 +205,8 @@ impl PeerServer {
     async fn handle_snapshot(
         &self,
         header: &PeerRequestHeader,
-        input: &mut ByteReader,
+        step: SnapshotStep,
     ) -> Result<Bytes> {
-        let step = peer_messages::read_snapshot_request(input)?;
         if let SnapshotStep::Begin { vote, meta, .. } = &step {
             ensure!(self.is_plausible_vote(vote), REFUSED);
             let is_in_log = meta.last_log_id.and_then(|id| self.log.contains_committed(&id));
@@ -214,7 +243,9 @@ impl PeerServer {
         let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
         let is_only_voter =
             membership.membership().voter_ids().eq([self.identities.local_key().node_id]);
-        let has_same_voters = voters == self.voters_text;
+        // With this answer, a node that has seen a log helps no node of any release to begin another one.
+        let has_same_voters =
+            voters == self.voters_text && self.identities.signs().log_holder.is_none();
         let hello = HelloResponse { is_empty: !is_initialized, has_same_voters, is_only_voter };
         Ok(self.acceptance_response(|out| peer_messages::write_hello_response(out, hello)))
     }
@@ -229,24 +260,9 @@ impl PeerServer {
             (local_id, local_formats),
         );
         self.log.log_format().log_incompatibility(from, problem.as_deref());
-        let hard_states = HardStateMessage::decode(input)?;
-        let report = LogReport::decode(input)?;
-        let comparison_report = ComparisonReport::decode(input)?;
-        peer_status_exchange::on_peer_hard_state(
-            &self.identities,
-            &self.log,
-            header.from,
-            &hard_states,
-            report.as_ref(),
-        );
-        peer_comparison::on_peer_report(&self.identities, from, comparison_report, None);
-        let hard_states = self.identities.hard_states().message_for_peer(&self.log, header.from);
-        let report = self.identities.divergence().report_for_peer(header.from);
+        peer_status_exchange::read_status(&self.identities, &self.log, header.from, input, None)?;
         Ok(self.acceptance_response(|out| {
-            peer_messages::write_formats(out, local_formats);
-            hard_states.encode(out);
-            report.encode(out);
-            peer_comparison::own_report(&self.identities).encode(out);
+            peer_status_exchange::write_status(&self.identities, &self.log, header.from, out);
         }))
     }
 
@@ -267,7 +283,7 @@ impl PeerServer {
 
     /// Notes that the sender has another log, and refuses its request.
     fn refuse_as_diverged(&self, header: &PeerRequestHeader) -> RefusedAs {
-        self.identities.divergence().mark_diverged(header.from);
+        self.identities.divergence().mark_diverged(header.from, None);
         REFUSED
     }
 
@@ -281,6 +297,23 @@ impl PeerServer {
         );
         self.log.log_format().log_incompatibility(from, Some(&problem));
         RefusedAs(PeerStatus::TooOld)
+    }
+}
+
+impl FetchedDataSink for PeerServer {
+    fn store(&self, leader: ReplicaKey, mut response: ByteReader) -> BoxFuture<'_, Result<bool>> {
+        Box::pin(async move {
+            let own = self.identities.request_header(leader.node_id, leader.directory_id);
+            let header = PeerRequestHeader { from: own.to, to: own.from, ..own };
+            if response.read_bool()? {
+                let step = peer_messages::read_snapshot_request(&mut response)?;
+                let is_last = matches!(step, SnapshotStep::End { .. });
+                return self.handle_snapshot(&header, step).await.map(|_| !is_last);
+            }
+            let result = self.handle_append(&header, &mut response).await?;
+            ensure!(result == AppendResponse::Success, "the entries do not fit: {result:?}");
+            Ok(false)
+        })
     }
 }
 

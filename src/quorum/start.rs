@@ -1,6 +1,5 @@
 //! Starts a node's part of the quorum: the store, raft, and the tasks around them.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -29,9 +28,10 @@ use super::leadership::replica_rows::ReplicaRows;
 use super::log::open_store::LogStore;
 use super::log::{deleted_directory_check, raft_log_storage};
 use super::membership::add_remove_voters::VoterManager;
-use super::membership::quorum_bootstrap::{self, bootstrap_quorum};
-use super::membership::{join, peer_comparison, peer_status_exchange, skip_used_terms};
-use super::openraft_types::{Member, TypeConfig, raft_node_id};
+use super::membership::driver::MembershipDriver;
+use super::membership::observers::ObserverFeed;
+use super::membership::{peer_comparison, peer_status_exchange, quorum_bootstrap, skip_used_terms};
+use super::openraft_types::{TypeConfig, raft_node_id};
 use super::peer_server::PeerServer;
 use super::peers::configured_addresses;
 use super::peers::forward_to_leader::Forwarder;
@@ -79,7 +79,15 @@ impl Quorum {
             VoterManager::new(raft.clone(), latencies.clone(), links(), log(), settings());
         let leadership_driver =
             LeadershipDriver::new(raft.clone(), log(), links(), latencies.clone(), settings());
+        let observers = ObserverFeed {
+            raft: raft.clone(),
+            identities: identities(),
+            log: log(),
+            publisher: node.publisher.clone(),
+            sessions: Arc::default(),
+        };
         let peer_server = Arc::new(PeerServer {
+            observers: observers.clone(),
             raft: raft.clone(),
             replication_receiver: ReplicationReceiver::new(
                 raft.clone(),
@@ -96,6 +104,7 @@ impl Quorum {
             fault_handler: node.fault_handler.clone(),
         });
         let replica_rows = ReplicaRows {
+            observers,
             raft: raft.clone(),
             publisher: node.publisher.clone(),
             history: node.history.clone(),
@@ -121,9 +130,24 @@ impl Quorum {
         let mut tasks = vec![forwarder_task];
         tasks.extend(node.spawn_background_tasks(&raft, &voter_manager));
         tasks.extend(node.spawn_leadership_tasks(&raft, &leadership_driver, replica_rows.clone()));
-        tasks.extend(node.bootstrap_or_join(&raft, initial_members));
+        let membership = MembershipDriver {
+            raft: raft.clone(),
+            identities: identities(),
+            log: log(),
+            publisher: node.publisher.clone(),
+            settings: settings(),
+            initial_members,
+            sink: peer_server.clone(),
+            start_condition: watch::Sender::default(),
+        };
+        let (start_condition, fault) =
+            (membership.start_condition.subscribe(), node.fault_handler.clone());
+        let task =
+            membership.start().unwrap_or_else(move |it| fault.raise_fault(format!("{it:#}")));
+        tasks.push(node.fault_handler.spawn_vital("the membership", task));
         let RaftEnvironment { store, hard_states_file, .. } = node;
         let inner = QuorumInner {
+            start_condition,
             latencies,
             leadership_driver,
             raft,
@@ -351,28 +375,6 @@ impl RaftEnvironment {
             fault.spawn_vital("the comparison of clocks", clock_task),
             fault.spawn_vital("the repair of damaged storage", damage_repair.run()),
         ]
-    }
-
-    /// Starts the tasks that make this node a member.
-    fn bootstrap_or_join(
-        &self,
-        raft: &Raft<TypeConfig, StateMachine>,
-        members: BTreeMap<u64, Member>,
-    ) -> Vec<JoinHandle<()>> {
-        let (identities, settings) = (|| self.identities.clone(), || Arc::clone(&self.settings));
-        let (log, clock) = (self.store.log.clone(), Arc::clone(&self.clock));
-        let is_initial = members.contains_key(&self.identities.local_key().node_id);
-        let is_empty = log.last_log_id().is_none();
-        let join_task =
-            join::run_join_loop(raft.clone(), identities(), settings(), is_initial, is_empty);
-        let mut tasks = vec![self.fault_handler.spawn_vital("joining the quorum", join_task)];
-        if is_initial {
-            let (fault, now) = (self.fault_handler.clone(), move || clock.now());
-            let task = bootstrap_quorum(raft.clone(), identities(), members, settings(), log, now)
-                .unwrap_or_else(move |error| fault.raise_fault(format!("{error:#}")));
-            tasks.push(self.fault_handler.spawn_vital("creating the quorum", task));
-        }
-        tasks
     }
 }
 

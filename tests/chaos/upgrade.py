@@ -45,7 +45,9 @@ class Upgrade:
         self.replace(first, self.after)
         self.replace(second, self.after)
         self.led_by(self.after)
+        self.replace_disk(third)
         self.led_by(self.before)
+        self.replace_disk(first)
         self.replace(second, self.before)
         self.led_by(self.after)
         self.replace(second, self.after)
@@ -97,6 +99,15 @@ class Upgrade:
         node.program = program
         self.start(node)
         self.note(f"{node.id} runs {self.release_of(node)}")
+        self.check_writes()
+
+    def replace_disk(self, node: clusters.ChaosNode) -> None:
+        """A leader of the other release adds the node again."""
+        node.kill()
+        node.wipe()
+        self.start(node)
+        self.run.wait(WRITE_SECONDS, f"{node.id} votes again", self.run.cluster.all_are_voters)
+        self.note(f"{node.id} has a new disk, and runs {self.release_of(node)}")
         self.check_writes()
 
     def start(self, node: clusters.ChaosNode) -> None:

@@ -139,7 +139,10 @@ fn voters_are_added_and_removed() {
     successful_stdout(run(root, &format!("format node.properties -t {CLUSTER} -N")));
     let _new_node = Node::spawn(Path::new(YAKT), root, "info", &lines);
 
-    let plan = successful_stdout(run(root, "add-controller node.properties"));
+    // Kafka's form of the command, at the observer's own address.
+    wait_for_voters(&new_address, &[1, 2, 3]);
+    let options = format!("--bootstrap-controller {new_address} --command-config node.properties");
+    let plan = successful_stdout(run(root, &format!("add-controller {options}")));
     assert!(plan.starts_with(&format!("Controller 4 would be added, at {new_address}.")), "{plan}");
     wait_for_voters(&addresses[0], &[1, 2, 3]);
     for expected in ["Controller 4 is added.", "Controller 4 is a voter already."] {
@@ -155,7 +158,8 @@ fn voters_are_added_and_removed() {
     );
     successful_stdout(run(root, &format!("remove-controller {leader} {new_address}")));
     wait_for_voters(&new_address, &[1, 2, 3, 4]);
-    successful_stdout(run(root, &format!("remove-controller {leader} {new_address} --yes")));
+    let own_address = &addresses[leader as usize - 1];
+    successful_stdout(run(root, &format!("remove-controller {leader} {own_address} --yes")));
     let others: Vec<_> = (1..=3).filter(|id| *id != leader).collect();
     nodes.remove(leader as usize - 1).kill();
     let leader = wait_for_voters(&new_address, &[others[0], others[1], 4]);
@@ -167,6 +171,8 @@ fn voters_are_added_and_removed() {
     let (code, text) =
         run_for_text(root, &format!("remove-controller {running_id} {new_address} -y"));
     assert!(code == Some(2) && text.contains(&format!("controller {dead_id}.")), "{text}");
+    let text = successful_stdout(run(root, "add-controller node.properties"));
+    assert!(text.contains(&format!("With {dead_id} down, as now, it tolerates 0")), "{text}");
     successful_stdout(run(root, &format!("remove-controller {dead_id} {new_address} -y")));
     wait_for_voters(&new_address, &[running_id, 4]);
 }

@@ -168,7 +168,8 @@ fn reactivated_old_controllers_are_reported() {
         )
     };
     wait_for_metric(1);
-    crate::health::assert_problems_reported(&node, &["old_controllers_active"]);
+    let problems = ["diverged_controllers", "old_controllers_active"];
+    crate::health::assert_problems_reported(&node, &problems);
     old_controller.stop();
     wait_for_metric(0);
     // From its second start on it is in a later epoch than ours.

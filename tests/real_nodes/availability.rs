@@ -57,7 +57,7 @@ const FALSE_HEALTH_TIME: Duration = Duration::from_secs(10);
 const NEXT_WRITE_TIME: Duration = Duration::from_secs(4);
 const FALSE_ALARM_TIME: Duration = Duration::from_secs(90);
 /// These problems count what has happened in the last minutes.
-const PROBLEMS_OF_THE_PAST: [&str; 3] =
+pub(super) const PROBLEMS_OF_THE_PAST: [&str; 3] =
     ["frequent_elections", "flapping_brokers", "unclean_elections"];
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(500);

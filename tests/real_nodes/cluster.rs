@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
@@ -23,6 +23,7 @@ use super::safety::Observations;
 use super::world::{self, Outcome};
 use crate::cli::load_settings_without_environment;
 use crate::feed::PublishedState;
+use crate::http::{self, HttpContext};
 use crate::ids::Uuid;
 use crate::locks::lock;
 use crate::node::{RunningNode, open_directory};
@@ -87,7 +88,8 @@ pub(super) struct NodeView {
     pub(super) quorum: Quorum,
     pub(super) state: watch::Receiver<Arc<PublishedState>>,
     pub(super) directory_id: Uuid,
-    router: Router,
+    /// It is built at its first use, because that takes longer than the rest of a start.
+    router: Arc<(HttpContext, OnceLock<Router>)>,
 }
 
 /// Runs a scenario with a cluster whose nodes have not started yet. The checks of `safety.rs` apply.
@@ -299,7 +301,9 @@ impl Cluster {
         let router = self.observed().views.get(&host)?.router.clone();
         let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
         let respond = async move {
-            let (head, body) = router.oneshot(request).await.ok()?.into_parts();
+            let router =
+                router.1.get_or_init(|| http::router(router.0.clone(), Default::default()));
+            let (head, body) = router.clone().oneshot(request).await.ok()?.into_parts();
             let body = to_bytes(body, usize::MAX).await.ok()?;
             Some((head.status, serde_json::from_slice(&body).unwrap()))
         };
@@ -338,7 +342,7 @@ async fn run_node(
     lock(observations).directory_ids.insert(host, directory_id);
     let node = RunningNode::start(settings, opened_directory).await?;
     let (quorum, mut state) = node.quorum_and_state();
-    let router = node.http_server().router.clone();
+    let router = Arc::new((node.http_context(), OnceLock::new()));
     lock(observations)
         .views
         .insert(host, NodeView { quorum, state: state.clone(), directory_id, router });

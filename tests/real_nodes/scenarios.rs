@@ -1,9 +1,9 @@
 //! Chosen cases, by subject. Most run without brokers, and their time limits are in simulated time.
 
 // What the scenarios use.
-mod operator;
 mod proxy;
 pub(crate) mod quorum_access;
+mod steps;
 mod waiting;
 
 mod acknowledged_writes;
@@ -15,6 +15,7 @@ mod handover;
 mod leadership;
 mod lost_majority_contact;
 mod migrated_to_kafka;
+mod observers;
 mod recovery;
 mod slow_links;
 mod snapshots;
@@ -27,7 +28,7 @@ use std::time::Duration;
 
 use kafka_protocol::error::ResponseError;
 
-use self::operator::{on_host, run_on_host};
+use self::steps::{on_host, run_on_host};
 use self::waiting::{sleep_ms, within_ms};
 use super::clients::LARGE_PACKET_BYTES;
 use super::cluster::{Cluster, Setup, simulate, wait_for};

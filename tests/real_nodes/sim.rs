@@ -5,6 +5,7 @@
 //! |---|---|
 //! | what replaces the operating system | `world`, `hosts`, `process`, `network`, `tcp`, `environment` |
 //! | who runs on it | `cluster`, `clients`, `brokers`, `workload` |
+//! | who changes the quorum | `operator` |
 //! | what goes wrong | `faults`, `schedule` |
 //! | what must hold | `safety`, `availability`, and the files of `workload` |
 //! | tests | `search` (random schedules), `regressions` (stored ones), `calibration`, `scenarios` (chosen cases) |
@@ -18,6 +19,7 @@ pub(crate) mod environment;
 mod faults;
 mod hosts;
 mod network;
+pub(crate) mod operator;
 mod process;
 mod regressions;
 mod safety;

@@ -6,7 +6,7 @@ import re
 
 from harness import clients
 from harness.progress import note, say, until
-from harness.stock import ON_YAKT, StockCluster
+from harness.stock import StockCluster
 
 
 def describe(cluster, what):
@@ -29,10 +29,8 @@ def was_caught_up(cluster, id):
 
 
 def add(cluster, id, entry_point, ids):
-    # Apache lets in only whom its leader knows as an observer (`LeaderState.isReplicaCaughtUp`, 4.3.1). A YAKt
-    # controller that was formatted without voters follows nobody until it is added.
-    if not ON_YAKT:
-        until(f"{id} was caught up", lambda: was_caught_up(cluster, id))
+    # Apache lets in only whom its leader knows as an observer (`LeaderState.isReplicaCaughtUp`, 4.3.1).
+    until(f"{id} was caught up", lambda: was_caught_up(cluster, id))
     config = os.path.join(cluster.folder, f"{id}.properties")
     say(cluster.tools(f"kafka-metadata-quorum {entry_point} --command-config {config} add-controller").strip())
     await_voters(cluster, ids)
@@ -55,7 +53,7 @@ with StockCluster("quorum", controllers=3, brokers=1) as cluster:
     await_voters(cluster, [3001])
     say("one of three controllers is a voter")
     broker = f"--bootstrap-server {cluster.at_brokers}"
-    controller = f"--bootstrap-controller {cluster.controller_addresses[3001]}"
+    controller = f"--bootstrap-controller {cluster.controller_addresses[3003]}"
     add(cluster, 3002, broker, [3001, 3002])
     add(cluster, 3003, controller, [3001, 3002, 3003])
 
@@ -68,6 +66,7 @@ with StockCluster("quorum", controllers=3, brokers=1) as cluster:
     leader = cluster.wait_for_leader()
     remove(cluster, leader, broker)
     until("another leads", lambda: cluster.leader() not in (None, leader))
+    until(f"{leader} observes", lambda: was_caught_up(cluster, leader))
     cluster.controllers[leader].terminate()
     clients.create_topic(cluster.at_brokers, "without-the-leader", 1)
     say("the leader is taken out and stopped: another leads, a topic is created")

@@ -49,7 +49,8 @@ impl HealthMonitor {
             replicas: &replicas,
             diverged_brokers: &self.fetch_server.observers().diverged_brokers().all(),
             refused_brokers: &refusals.into_iter().collect::<Vec<_>>(),
-            divergence: published_state.divergence.as_deref(),
+            divergence: (published_state.divergence.as_deref())
+                .or_else(|| reports.iter().find_map(|report| report.divergence.as_deref())),
             nodes: &nodes,
             now: self.clock.now(),
             leading_ms,
@@ -176,6 +177,7 @@ impl HealthMonitor {
             denied_brokers: Vec::new(),
             claimed_brokers: Vec::new(),
             findings: self.metrics.findings.all(),
+            divergence: published_state.divergence.as_deref().map(str::to_owned),
             has_answered_fetch: false,
             searching_brokers: Vec::new(),
             version: Some(RELEASE_AND_COMMIT.to_owned()),

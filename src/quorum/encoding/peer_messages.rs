@@ -12,8 +12,9 @@
 //! | 20004 | HandOver | vote, to u64, last log id? | 0 \| 1 vote changed: two votes \| 2 not flushed: two log ids? |
 //! | 20005 | Hello | the configured voters, as text | nothing stored yet u8, the same voters u8, a quorum of its own u8 |
 //! | 20006 | Moved | the sender as a member | – |
-//! | 20007 | Formats, version 1 | oldest, newest and written format of the log, u8 each; then the hard states (`peers/hard_states.rs`), the log position (`divergence.rs`), the clock and state hashes (`comparison/comparison_report.rs`); more may follow | the same |
+//! | 20007 | Formats, version 1 | oldest, newest and written format of the log, u8 each; then the hard states (`peers/hard_states.rs`), the log position (`divergence.rs`), the clock and state hashes (`comparison/comparison_report.rs`), the standing (`divergence.rs`); more may follow | the same |
 //! | 20008 | Leaving, version 1 | the sender is shutting down | whether the receiver is, too, u8; more may follow |
+//! | 20009 | Observe, version 1 | next index u64, continues a snapshot u8; more may follow | 0 and the request Append \| 1 and the request Snapshot |
 //! | 20100 | a Kafka request that a follower forwards | `controller/forwarded_request_codec.rs` | the same |
 //! | 20101 | another write that it forwards | the same | the same |
 //!
@@ -59,10 +60,12 @@ pub(crate) const UPDATE_ENDPOINTS: i16 = 20_006;
 pub(crate) const FORMATS: i16 = 20_007;
 /// Reports a shutdown, and asks whether the receiver is shutting down as well.
 pub(crate) const SHUTDOWN_NOTICE: i16 = 20_008;
+/// Fetches the log for a controller that is no member.
+pub(crate) const OBSERVE: i16 = 20_009;
 
 /// The version of each request.
 pub(crate) fn request_version(key: i16) -> i16 {
-    i16::from(matches!(key, FORMATS | SHUTDOWN_NOTICE))
+    i16::from(matches!(key, FORMATS | SHUTDOWN_NOTICE | OBSERVE))
 }
 
 /// Format of an [`PeerRequestHeader`].
@@ -71,7 +74,7 @@ const FORMAT: u8 = 1;
 const ENTRIES_MAX: usize = 65_536;
 
 /// A voter as Kafka identifies it: its node id and the id of its metadata directory.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ReplicaKey {
     pub(crate) node_id: u64,
     /// Zero: not known.

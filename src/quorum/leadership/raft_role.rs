@@ -69,8 +69,6 @@ impl RoleReporter {
         let vote = self.unsynced_vote.unwrap_or(raft.vote);
         let leader = vote.committed.then_some(vote.leader_id.voted_for);
         let elected_leader = leader.filter(|id| match self.unsynced_vote {
-            // A removed node has no leader. Otherwise it would show the last one for ever.
-            _ if is_removed => false,
             Some(_) => *id != raft.id,
             // A leader that was removed from the quorum stops leading, and may never learn the next leader.
             None if *id == raft.id => raft.state == ServerState::Leader,
@@ -87,6 +85,15 @@ impl RoleReporter {
             );
         }
         self.is_leader_lost = lost_leader.is_some();
+        self.leadership.on_role_change(RaftRole { term: vote.leader_id.term, leader, is_removed });
+        let committed = raft.committed_membership_config.membership();
+        let directory_id = self.identities.local_key().directory_id;
+        self.identities.edit_signs(|signs| {
+            signs.leader = leader;
+            signs.has_been_voter |= leader == Some(raft.id);
+            signs.is_committed_voter = committed.voter_ids().any(|id| id == raft.id)
+                && committed.get_node(&raft.id).is_some_and(|it| it.directory_id == directory_id);
+        });
         let may_campaign = self.identities.can_campaign();
         if is_removed && !self.is_exclusion_logged {
             tracing::warn!("this node was removed from the quorum");
@@ -97,7 +104,6 @@ impl RoleReporter {
             );
         }
         self.is_exclusion_logged = !may_campaign;
-        self.leadership.on_role_change(RaftRole { term: vote.leader_id.term, leader, is_removed });
     }
 
     fn log_voter_changes(&mut self) {

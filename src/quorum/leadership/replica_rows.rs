@@ -1,4 +1,4 @@
-//! The positions of all members, as a leader shows them in DescribeQuorum and in the health.
+//! The positions of all members and observing controllers, as a leader shows them in DescribeQuorum and in the health.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -12,6 +12,7 @@ use crate::ids::{Millis, ReplicaState};
 use crate::locks::lock;
 use crate::quorum::apply::committed_log_reader::StoredLogHistory;
 use crate::quorum::apply::state_machine::StateMachine;
+use crate::quorum::membership::observers::ObserverFeed;
 use crate::quorum::openraft_types::{Member, TypeConfig, kafka_node_id};
 use crate::quorum::peers::identity_check::PeerIdentities;
 use crate::quorum::publisher::Publisher;
@@ -31,6 +32,7 @@ pub(crate) struct ReplicaRows {
     pub(crate) publisher: Publisher,
     pub(crate) history: StoredLogHistory,
     pub(crate) identities: PeerIdentities,
+    pub(crate) observers: ObserverFeed,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) caught_up_times: Arc<Mutex<BTreeMap<u64, CaughtUpTime>>>,
     pub(crate) published_at: Option<Instant>,
@@ -65,10 +67,13 @@ impl CaughtUpTime {
 }
 
 impl ReplicaRows {
-    /// Publishes the rows of an active leader with other voters.
+    /// Publishes the rows of an active leader with other controllers.
     pub(super) fn publish_if_due(&mut self, now: Instant) {
         let state = self.publisher.current_state();
-        if !state.quorum.active || state.quorum.voters.len() <= 1 {
+        let has_others = self.observers.has_sessions()
+            || state.quorum.voters.len() > 1
+            || !state.quorum.replicas.is_empty();
+        if !state.quorum.active || !has_others {
             self.published_at = None;
             return;
         }
@@ -122,7 +127,8 @@ impl ReplicaRows {
                 last_caught_up_ms,
             }
         };
-        metrics.membership_config.nodes().map(row).collect()
+        let observers = self.observers.rows(now, |index| self.history.end_offset_at(index));
+        metrics.membership_config.nodes().map(row).chain(observers).collect()
     }
 }
 

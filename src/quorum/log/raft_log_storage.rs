@@ -168,7 +168,7 @@ impl RaftLog {
         }
     }
 
-    fn term_at(&self, index: u64) -> Option<u64> {
+    pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
         {
             let memory = self.lock_cache();
             if let Some(purged_id) =

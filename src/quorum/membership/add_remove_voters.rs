@@ -12,13 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use kafka_protocol::error::ResponseError;
 use openraft::Raft;
 use tokio::time;
 
 use super::membership_change::{MembershipChanges, has_voter, unchanged_voters_error};
 use super::peer_status_exchange::{self, REQUEST_TIMEOUT};
+use super::repairs::{MemberReport, MembershipRepair, needed_repairs};
 use crate::ids::{BrokerId, Endpoint, Uuid, Voter};
 use crate::locks::lock;
 use crate::quorum::apply::state_machine::StateMachine;
@@ -35,7 +36,7 @@ use crate::quorum::peers::peer_connection::PeerConnection;
 use crate::refusal::{self, Refusal};
 use crate::settings::Settings;
 
-/// How often the leader checks the membership.
+/// How often the leader checks the membership while nothing changes.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Another node can replace a member that is silent for this long.
 const REPLACE_DELAY: Duration = Duration::from_secs(10);
@@ -200,13 +201,13 @@ impl VoterManager {
         .await
     }
 
-    /// Repairs the membership as long as this node leads: unknown directory ids, changes that a failed leader
-    /// did not finish, and voters that lost their directory.
+    /// Carries out the repairs of `repairs.rs` whenever this node leads.
     pub(crate) async fn run_repair_loop(self) {
-        let mut logged_nodes = BTreeSet::new();
+        let (mut logged_nodes, mut signs) = (BTreeSet::new(), self.identities.watch_signs());
         loop {
-            time::sleep(CHECK_INTERVAL).await;
+            let is_signal = time::timeout(CHECK_INTERVAL, signs.changed()).await.is_ok();
             if self.changes.can_change_membership()
+                && !(is_signal && self.identities.other_members().is_empty())
                 && let Err(error) = self.repair_membership(&mut logged_nodes).await
             {
                 tracing::warn!("cannot repair the voter set yet: {error:#}");
@@ -215,111 +216,58 @@ impl VoterManager {
     }
 
     async fn repair_membership(&self, logged_nodes: &mut BTreeSet<u64>) -> Result<()> {
-        // Before the lock is taken: a member that does not answer must not delay other changes.
-        let rejoining_directories = self.replaced_directories(logged_nodes).await;
-        let Some((_guard, committed_membership)) = self.changes.begin_if_idle() else {
-            return Ok(());
+        let Some(stored) = self.changes.committed_membership() else { return Ok(()) };
+        let report = |id, member: &Member| match id == self.identities.local_key().node_id {
+            true => MemberReport::Own(local_member(&self.settings, Some(member))),
+            false => MemberReport::Peer {
+                last_reply: self.identities.last_reply(id),
+                is_responsive: self.changes.is_responsive(id),
+            },
         };
-        if self.changes.finish_joint_change().await? {
-            return Ok(());
-        }
-        let membership = committed_membership.membership();
-        let is_first = committed_membership.log_id().is_some_and(|log_id| log_id.index == 0);
-        if is_first
-            && self.settings.is_formatted_by_administrator
-            && first_entry_may_differ(membership)
-        {
-            // Another voter may have begun the log as well, with other known directory ids
-            // (`quorum_bootstrap.rs`).
-            let nodes = membership
-                .nodes()
-                .map(|(id, existing_member)| (*id, existing_member.clone()))
-                .collect();
-            return self.changes.rewrite_nodes(nodes).await;
-        }
-        let needed_update = |(id, existing_member): (&u64, &Member)| {
-            let (reported_member, status) = self.member_as_reported(*id, existing_member)?;
-            let is_due = match status {
-                PeerStatus::OtherIdentity => {
-                    rejoining_directories.contains(&reported_member.directory_id)
-                }
-                _ => reported_member != *existing_member,
-            };
-            is_due.then_some((*id, reported_member))
-        };
-        let mut updates: Vec<_> = membership.nodes().filter_map(needed_update).collect();
-        // Learners are future voters. The leader that added them may have failed.
-        let learner = membership.non_write_voter_ids().find(|id| self.changes.is_responsive(*id));
-        let learner = learner.and_then(|id| Some((id, membership.get_node(&id)?.clone())));
-        updates
-            .extend(learner.filter(|(id, _)| updates.iter().all(|(other_id, _)| other_id != id)));
-        for (id, reported_member) in updates {
-            self.changes.make_voter(id, reported_member).await?;
-        }
-        Ok(())
-    }
-
-    /// The member with the identity of its last answer; `None` if it did not answer, or another node answers
-    /// there.
-    fn member_as_reported(&self, id: u64, member: &Member) -> Option<(Member, PeerStatus)> {
-        if id == self.identities.local_key().node_id {
-            return Some((local_member(&self.settings, Some(member))?, PeerStatus::Accepted));
-        }
-        let peer_reply = self
-            .identities
-            .last_reply(id)
-            .filter(|peer_reply| peer_reply.identity.node_id == id)?;
-        let directory_id = peer_reply.identity.directory_id;
-        let is_new = !directory_id.is_nil() && directory_id != member.directory_id;
-        let reported_member = Member { directory_id, endpoints: member.endpoints.clone() };
-        match peer_reply.status {
-            PeerStatus::Accepted if member.directory_id.is_nil() && is_new => {
-                Some((reported_member, PeerStatus::Accepted))
-            }
-            PeerStatus::OtherIdentity if is_new => {
-                Some((reported_member, PeerStatus::OtherIdentity))
-            }
-            _ => None,
-        }
-    }
-
-    /// The new directories of members that lost theirs and can rejoin. The reason why a member cannot rejoin
-    /// is logged once.
-    async fn replaced_directories(&self, logged_nodes: &mut BTreeSet<u64>) -> BTreeSet<Uuid> {
-        let effective = self.changes.effective_membership();
-        let membership = effective.membership();
-        let mut rejoining_directories = BTreeSet::new();
-        for (id, member) in membership.nodes() {
-            let Some((reported_member, PeerStatus::OtherIdentity)) =
-                self.member_as_reported(*id, member)
-            else {
-                continue;
-            };
-            let rejoin_check = if has_voter(membership, *id) && !tolerates_one_failure(membership) {
-                Err(anyhow!(
-                    "one of two voters cannot be added again, because the change needs its vote. \
-                     Restore its directory from a backup"
-                ))
-            } else {
-                let connect_attempt = connect::connect_to_member(
-                    &self.identities,
-                    *id,
-                    member.clone(),
-                    REQUEST_TIMEOUT,
-                );
-                self.check_identity(*id, &reported_member, connect_attempt).await
-            };
-            match rejoin_check {
-                Ok(()) => {
-                    rejoining_directories.insert(reported_member.directory_id);
-                }
-                Err(reason) if logged_nodes.insert(*id) => {
+        let mut result = Ok(());
+        for repair in needed_repairs(&stored, self.settings.is_formatted_by_administrator, report) {
+            // Before the lock is taken: a member that does not answer must not delay other changes.
+            if let MembershipRepair::Replace(id, member) = &repair
+                && let Err(reason) = self.check_can_rejoin(stored.membership(), *id, member).await
+            {
+                if logged_nodes.insert(*id) {
                     tracing::warn!("node {id} has a new directory and cannot rejoin: {reason:#}");
                 }
-                Err(_) => {}
+                continue;
             }
+            let Some(_guard) = self.changes.begin_if_idle().filter(|it| it.1 == stored) else {
+                break;
+            };
+            result = match repair {
+                MembershipRepair::FinishChange => {
+                    self.changes.finish_joint_change().await.map(drop)
+                }
+                MembershipRepair::RewriteFirstEntry => {
+                    let nodes = stored.nodes().map(|(id, member)| (*id, member.clone())).collect();
+                    self.changes.rewrite_nodes(nodes).await
+                }
+                MembershipRepair::Complete(id, member) | MembershipRepair::Replace(id, member) => {
+                    self.changes.make_voter(id, member).await
+                }
+            };
         }
-        rejoining_directories
+        result
+    }
+
+    /// Checks the new directory of a member.
+    async fn check_can_rejoin(
+        &self,
+        membership: &Membership,
+        id: u64,
+        member: &Member,
+    ) -> Result<()> {
+        ensure!(
+            !has_voter(membership, id) || tolerates_one_failure(membership),
+            "one of two voters cannot be added again, because the change needs its vote. Restore its directory from a backup"
+        );
+        let attempt =
+            connect::connect_to_member(&self.identities, id, member.clone(), REQUEST_TIMEOUT);
+        self.check_identity(id, member, attempt).await
     }
 
     /// The leader's response to a node that reports its address. Only a leader with a majority may answer
@@ -358,11 +306,6 @@ impl VoterManager {
         };
         if is_updated { PeerStatus::Accepted } else { PeerStatus::Refused }
     }
-}
-
-/// Whether the first entry may differ on another node. A single voter is the only one to write it.
-fn first_entry_may_differ(membership: &Membership) -> bool {
-    membership.voter_ids().count() > 1
 }
 
 /// Whether the remaining voters can decide to remove one that does not answer.

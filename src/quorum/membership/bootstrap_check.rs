@@ -150,7 +150,10 @@ pub(crate) fn check_can_bootstrap(
                 VoterState::HasLog
             }
             (PeerStatus::Accepted, _) => {
-                return Err(format!("node {id} has different voters in its configuration").into());
+                return Err(format!(
+                    "node {id} has different voters in its configuration, or has seen a metadata log of this cluster"
+                )
+                .into());
             }
             // The leader replaces this voter by the node with its new directory.
             (PeerStatus::OtherIdentity, Some(_)) => {
@@ -170,8 +173,7 @@ pub(crate) fn check_can_bootstrap(
     let text = match may_begin(&states) {
         Ok(()) => return Ok(lowest_id == local_id),
         Err(BootstrapObstacle::HasLog) => {
-            let id = voter_with_log.copied().unwrap_or_default();
-            format!("node {id} has the metadata log of this cluster; {}", recovery_advice(voters))
+            describe_existing_log(voter_with_log.copied().unwrap_or_default(), voters)
         }
         Err(BootstrapObstacle::TooFew) => {
             format!("{empty_count} of {voters} voters are present{missing_text}")
@@ -186,15 +188,16 @@ pub(crate) fn check_can_bootstrap(
 }
 
 /// What an operator can expect if one of this number of voters has a log.
-fn recovery_advice(voters: usize) -> &'static str {
-    if voters > 2 {
+pub(super) fn describe_existing_log(id: u64, voters: usize) -> String {
+    let advice = if voters != 2 {
         "this node waits until its leader adds it. If a majority of the voters has lost its \
          directories, there is no leader: keep that node's directory, and recover the cluster \
          from it with yakt recover"
     } else {
         "one of two voters that lost its directory cannot rejoin: restore it from a backup, or \
          recover the cluster from the other one's directory with yakt recover"
-    }
+    };
+    format!("node {id} has the metadata log of this cluster; {advice}")
 }
 
 /// What a node waits for.
@@ -204,6 +207,19 @@ pub(crate) struct WaitMessage {
     pub(crate) reason_key: String,
     /// The text for the log.
     pub(crate) text: String,
+}
+
+impl WaitMessage {
+    /// The errors of servers by their names. `code` identifies the reason of an error.
+    pub(super) fn of_failures(
+        failures: &BTreeMap<String, anyhow::Error>,
+        code: impl Fn(&anyhow::Error) -> i16,
+    ) -> Self {
+        let texts: Vec<_> = failures.iter().map(|(name, it)| format!("{name}: {it:#}")).collect();
+        let text =
+            if texts.is_empty() { "none is configured".to_owned() } else { texts.join("; ") };
+        Self { reason_key: format!("{:?}", failures.values().map(code).collect::<Vec<_>>()), text }
+    }
 }
 
 impl From<String> for WaitMessage {
@@ -228,7 +244,7 @@ impl WaitReason {
         Self {
             reason_key: String::new(),
             reason_started_at: now,
-            started_at: Some(now),
+            started_at: None,
             is_logged: false,
         }
     }
@@ -241,6 +257,9 @@ impl WaitReason {
     }
 
     fn is_log_due(&mut self, key: &str, now: Instant) -> bool {
+        if self.reason_key.is_empty() {
+            self.started_at = Some(now);
+        }
         if self.reason_key != key {
             (self.reason_key, self.reason_started_at, self.is_logged) =
                 (key.to_owned(), now, false);

@@ -1,6 +1,9 @@
 //! Changes the membership on the leader: one change at a time, each until it is complete.
 //!
 //! A new voter is a learner first, and becomes a voter when its log has caught up.
+//!
+//! A change of the voters takes effect before it is committed, and cannot be taken back. If the new voters had no majority, the quorum
+//! would have no leader until they get one. So each change begins with an empty entry, which both majorities must store.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,8 +34,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);
 const LEARNER_TIMEOUT: Duration = Duration::from_secs(5);
 /// A leader with a majority gets its confirmation within this time, even if the answers wait for a slow sync.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
-/// A new voter takes three commits, a connection with a login, and the search for the end of its log.
-const ROUNDS_PER_CHANGE: u32 = 5;
+/// A new voter takes four commits, a connection with a login, and the search for the end of its log.
+const ROUNDS_PER_CHANGE: u32 = 6;
 /// Periodic checks hold the lock no longer than this.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
 
@@ -170,10 +173,10 @@ impl MembershipChanges {
         let has_other_directory = existing_member
             .is_some_and(|existing_member| !existing_member.matches_directory(member.directory_id));
         if has_other_directory {
+            self.remove_member(id).await?;
             tracing::warn!(
                 "node {id} has lost its directory: it is removed and added again with its new one"
             );
-            self.remove_member(id).await?;
         }
         if has_other_directory || existing_member != Some(&member) {
             let change = ChangeMembers::SetNodes(BTreeMap::from([(id, member)]));
@@ -197,6 +200,7 @@ impl MembershipChanges {
     pub(crate) async fn remove_member(&self, id: u64) -> Result<()> {
         let ids = BTreeSet::from([id]);
         let change = if has_voter(self.effective_membership().membership(), id) {
+            self.check_can_commit(&self.voter_ids() - &ids).await?;
             ChangeMembers::RemoveVoters(ids)
         } else {
             ChangeMembers::RemoveNodes(ids)
@@ -222,7 +226,32 @@ impl MembershipChanges {
             self.remove_member(id).await?;
             bail!("node {id} does not catch up and is removed");
         }
-        self.change_members(ChangeMembers::AddVoterIds(BTreeSet::from([id])), true).await
+        let ids = BTreeSet::from([id]);
+        self.check_can_commit(&self.voter_ids() | &ids).await?;
+        self.change_members(ChangeMembers::AddVoterIds(ids), true).await
+    }
+
+    fn voter_ids(&self) -> BTreeSet<u64> {
+        self.effective_membership().membership().voter_ids().collect()
+    }
+
+    /// Succeeds if a new entry is committed, and reaches a majority of the next voters too.
+    async fn check_can_commit(&self, next_voters: BTreeSet<u64>) -> Result<()> {
+        let proof = async {
+            let entry = self.raft.write_blank().await.context("this node no longer leads")?.log_id;
+            let mut metrics = self.raft.data_metrics();
+            loop {
+                let stored = metrics.borrow_watched().replication.clone().unwrap_or_default();
+                let count =
+                    next_voters.iter().filter(|id| stored.get(id) >= Some(&Some(entry))).count();
+                if 2 * count > next_voters.len() {
+                    return anyhow::Ok(());
+                }
+                metrics.changed().await?;
+            }
+        };
+        let result = time::timeout(CONFIRM_TIMEOUT + 2 * self.latencies.round_time(), proof).await;
+        result.ok().context("too few of the voters that would remain are running and up to date")?
     }
 
     /// Whether a learner has acknowledged a heartbeat recently.
@@ -253,7 +282,10 @@ impl MembershipChanges {
                     .and_then(Option::as_ref)
                     .map(|match_index| match_index.index);
                 let last_index = metrics.last_log_index.unwrap_or_default();
-                if match_index.is_some_and(|match_index| match_index + LAG_MAX >= last_index) {
+                // A node whose log still has its lost directory gives no vote.
+                let knows_members =
+                    match_index >= metrics.membership_config.log_id().map(|it| it.index);
+                if knows_members && match_index.is_some_and(|index| index + LAG_MAX >= last_index) {
                     return Ok(true);
                 }
                 let lag = match_index.map_or(u64::MAX, |match_index| last_index - match_index);

@@ -46,7 +46,8 @@ pub(crate) fn on_peer_report(
     );
     // At once, because a node that has just started may be elected next.
     identities.update_clock();
-    let has_same_log = !identities.divergence().is_node_diverged(node);
+    let directory = identities.member_directory(node).unwrap_or_default();
+    let has_same_log = !identities.divergence().is_node_diverged(node, directory);
     let state = report.map(|report| report.state).filter(|_| has_same_log);
     identities.state_hashes().on_report(node, state, Instant::now());
 }

@@ -23,7 +23,7 @@ use tokio::time::{self, Instant, error::Elapsed};
 use super::{peer_comparison, skip_used_terms};
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::comparison::comparison_report::ComparisonReport;
-use crate::quorum::divergence::{LogReport, Relation};
+use crate::quorum::divergence::{LogReport, QuorumStanding, Relation};
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::log_format_version::{
     OLDEST, SupportedFormats, describe_incompatibility,
@@ -287,6 +287,7 @@ async fn request_formats_again(
     let formats = request_formats(identities, log, &mut connection, id, member).await?;
     if formats.is_none() {
         peer_comparison::on_peer_report(identities, id, None, None);
+        identities.hard_states().note_informant(id);
     }
     Ok(formats.unwrap_or(SupportedFormats::UNREPORTED))
 }
@@ -307,10 +308,7 @@ pub(crate) async fn request_formats(
         let sent_at = Instant::now();
         let response = connection.exchange_request(peer_messages::FORMATS, |out| {
             peer_messages::write_request_header(out, &header);
-            peer_messages::write_formats(out, log.log_format().supported_formats());
-            identities.hard_states().message_for_peer(log, header.to).encode(out);
-            identities.divergence().report_for_peer(header.to).encode(out);
-            peer_comparison::own_report(identities).encode(out);
+            write_status(identities, log, header.to, out);
         });
         let response = match response.await {
             Ok(response) => response,
@@ -320,19 +318,66 @@ pub(crate) async fn request_formats(
         let mut input = ByteReader(response);
         let (status, identity) = peer_messages::read_response_header(&mut input)?;
         ensure!(status == PeerStatus::Accepted, "its status is {status:?}");
-        let round_trip = sent_at.elapsed();
-        identities.record_round_trip(id, round_trip);
         formats = Some(peer_messages::read_formats(&mut input)?);
-        let message = HardStateMessage::decode(&mut input)?;
-        let report = LogReport::decode(&mut input)?;
-        let relation = on_peer_hard_state(identities, log, identity, &message, report.as_ref());
-        let comparison_report = ComparisonReport::decode(&mut input)?;
-        peer_comparison::on_peer_report(identities, id, comparison_report, Some(round_trip));
-        if report.is_none_or(|report| report.relation == relation) {
+        if read_status(identities, log, identity, &mut input, Some(sent_at.elapsed()))? {
             break;
         }
     }
     Ok(formats)
+}
+
+/// Appends the body of the request Formats, or of its response.
+pub(crate) fn write_status(
+    identities: &PeerIdentities,
+    log: &RaftLog,
+    to: ReplicaKey,
+    out: &mut Vec<u8>,
+) {
+    peer_messages::write_formats(out, log.log_format().supported_formats());
+    identities.hard_states().message_for_peer(log, to).encode(out);
+    identities.divergence().report_for_peer(to).encode(out);
+    peer_comparison::own_report(identities).encode(out);
+    let signs = identities.signs();
+    let is_lone_voter = signs.is_lone_voter && signs.log_holder.is_none();
+    identities.divergence().own_standing(is_lone_voter).encode(out);
+}
+
+/// Handles what follows the formats in that body. Returns whether both nodes agree on the relation of their logs.
+pub(crate) fn read_status(
+    identities: &PeerIdentities,
+    log: &RaftLog,
+    from: ReplicaKey,
+    input: &mut ByteReader,
+    round_trip: Option<Duration>,
+) -> Result<bool> {
+    let (message, report) = (HardStateMessage::decode(input)?, LogReport::decode(input)?);
+    let (comparison, standing) = (ComparisonReport::decode(input)?, QuorumStanding::decode(input)?);
+    if message.watermark().is_some() {
+        identities.note_log_at(from.node_id);
+    }
+    let divergence = identities.divergence();
+    let has_rival = message.hard_state.vote.zip(log.vote()).is_some_and(|(theirs, own)| {
+        theirs.committed
+            && own.committed
+            && theirs.leader_id.term == own.leader_id.term
+            && theirs != own
+    });
+    let own_standing = divergence.own_standing(false);
+    let relation = if has_rival || standing.iter().any(|it| it.is_other_quorum(&own_standing)) {
+        divergence.mark_diverged(from, report.as_ref())
+    } else {
+        on_peer_hard_state(identities, log, from, &message, report.as_ref())
+    };
+    divergence.set_standing(from, standing);
+    identities.hard_states().note_informant(from.node_id);
+    // A node that only has the id of a member says nothing about that member, and the link to a non-member sets no time limit.
+    if identities.matches_membership(from) {
+        if let Some(time) = round_trip.filter(|_| identities.member(from.node_id).is_some()) {
+            identities.record_round_trip(from.node_id, time);
+        }
+        peer_comparison::on_peer_report(identities, from.node_id, comparison, round_trip);
+    }
+    Ok(report.is_none_or(|report| report.relation == relation))
 }
 
 /// Checks whether a node that answered Hello on this connection can follow this leader. The error says why
@@ -349,7 +394,7 @@ pub(crate) async fn check_can_follow(
         None => request_formats_again(identities, log, id, member).await?,
     };
     ensure!(
-        !identities.divergence().is_node_diverged(id),
+        !identities.divergence().is_node_diverged(id, member.directory_id),
         "its metadata log has diverged from that of this quorum"
     );
     match describe_incompatibility(
@@ -365,6 +410,9 @@ pub(crate) async fn check_can_follow(
 /// and whether they have the same log.
 pub(crate) fn begin_startup_check(identities: &PeerIdentities, log: &RaftLog) {
     let has_state = log.vote().is_some() || log.last_log_id().is_some();
+    if has_state && has_majority_without_self(identities) {
+        identities.hard_states().require_check_before_entries();
+    }
     identities.hard_states().set_check_pending(
         has_state && identities.is_voter() && !identities.other_voters().is_empty(),
     );
@@ -394,7 +442,7 @@ async fn query_members(identities: &PeerIdentities, log: &RaftLog, retry_time: D
 
 /// Handles the hard state and the log position of another node, and returns the relation of the logs. This
 /// node must end if the other one remembers more of it than its own log has, unless the logs have diverged.
-pub(crate) fn on_peer_hard_state(
+fn on_peer_hard_state(
     identities: &PeerIdentities,
     log: &RaftLog,
     from: ReplicaKey,

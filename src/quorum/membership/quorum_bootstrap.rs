@@ -14,29 +14,20 @@
 //! only its own machine can reach it, or if the cluster id was created at this start.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use openraft::Raft;
 use openraft::errors::{InitializeError, RaftError};
-use tokio::time::Instant;
 
-use super::bootstrap_check;
-use super::bootstrap_check::{WaitMessage, WaitReason};
+use super::bootstrap_check::HelloResponses;
 use super::skip_used_terms;
 use crate::ids::{Endpoint, Millis, Voter};
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::encoding::peer_messages::PeerStatus;
-use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::{Member, TypeConfig, log_id, raft_node_id};
 use crate::quorum::peers::configured_addresses::configured_members;
-use crate::quorum::peers::hello::probe_bootstrap_servers;
-use crate::quorum::peers::identity_check::PeerIdentities;
 use crate::settings::Settings;
-
-/// How often the voters are asked until the quorum exists.
-const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The minimum time for which a node waits for a leader before it creates a quorum alone: a leader without
 /// followers sends twice in that time.
@@ -89,7 +80,7 @@ pub(crate) fn voters_text(members: &BTreeMap<u64, Member>) -> String {
 
 /// How long this node waits for a leader before it creates a quorum alone: until the others have elected one,
 /// and it has sent some heartbeats.
-fn leader_wait_time(settings: &Settings, needs_handshake: bool) -> Duration {
+pub(super) fn leader_wait_time(settings: &Settings, needs_handshake: bool) -> Duration {
     if settings.cluster_is_new || settings.listeners.iter().all(Endpoint::is_loopback) {
         return Duration::ZERO;
     }
@@ -98,86 +89,36 @@ fn leader_wait_time(settings: &Settings, needs_handshake: bool) -> Duration {
     LEADER_WAIT_MIN.max(Duration::from_millis(wait_ms)) + handshake_time
 }
 
-/// Creates the quorum if that is this node's task, and returns when any node has created it.
-pub(crate) async fn bootstrap_quorum(
-    raft: Raft<TypeConfig, StateMachine>,
-    identities: PeerIdentities,
-    mut members: BTreeMap<u64, Member>,
-    settings: Arc<Settings>,
-    log: RaftLog,
-    now: impl Fn() -> Millis,
-) -> Result<()> {
-    let local_id = identities.local_key().node_id;
-    let started_at = Instant::now();
-    let text = voters_text(&members);
-    let is_formatted = settings.is_formatted_by_administrator;
-    let mut wait_reason = WaitReason::new();
-    loop {
-        if raft.is_initialized().await.context("raft has stopped")? {
-            return Ok(());
+/// The initial voters with the directory ids in their responses.
+pub(super) fn with_directories(
+    members: &BTreeMap<u64, Member>,
+    responses: Option<&HelloResponses>,
+) -> BTreeMap<u64, Member> {
+    let mut members = members.clone();
+    for (id, result) in responses.into_iter().flatten() {
+        if let (Some(member), Ok(response)) = (members.get_mut(id), result)
+            && response.peer_reply.status == PeerStatus::Accepted
+        {
+            member.directory_id = response.peer_reply.identity.directory_id;
         }
-        let responses = bootstrap_check::query_voters(
-            &identities,
-            &members,
-            &text,
-            Some(&log).filter(|_| is_formatted),
-        )
-        .await;
-        let decision = match members.len() {
-            1 => {
-                let check = check_can_bootstrap_alone(&identities, &settings, started_at).await;
-                check.map(|()| true).map_err(WaitMessage::from)
-            }
-            _ => bootstrap_check::check_can_bootstrap(local_id, is_formatted, &responses),
-        };
-        match decision {
-            Ok(true) => {
-                for (id, result) in &responses {
-                    if let (Some(member), Ok(response)) = (members.get_mut(id), result)
-                        && response.peer_reply.status == PeerStatus::Accepted
-                    {
-                        member.directory_id = response.peer_reply.identity.directory_id;
-                    }
-                }
-                // Both calls are made at once, so that there is no leader in between.
-                let term_skip = skip_used_terms::skip_past_term(
-                    &raft,
-                    skip_used_terms::term_from_clock(now()),
-                    log_id(0, 0),
-                );
-                let (init_result, term_skip) =
-                    tokio::join!(raft.initialize(members.clone()), term_skip);
-                return match init_result {
-                    // Another voter has begun the log while this one waited for the responses.
-                    Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => term_skip,
-                    Err(error) => Err(error).context("cannot create the quorum"),
-                };
-            }
-            // Another voter is about to begin the log.
-            Ok(false) => {}
-            Err(reason) => {
-                let text = format!("waiting to create the quorum: {}", reason.text);
-                wait_reason.log_reason(WaitMessage { text, ..reason });
-            }
-        }
-        tokio::time::sleep(RETRY_INTERVAL).await;
     }
+    members
 }
 
-/// Whether a node that has waited since then may create a quorum alone. The error says why not.
-async fn check_can_bootstrap_alone(
-    identities: &PeerIdentities,
-    settings: &Settings,
-    started_at: Instant,
-) -> Result<(), String> {
-    probe_bootstrap_servers(identities, settings).await;
-    let needs_handshake = identities.connection_security().needs_handshake();
-    if identities.is_excluded() {
-        Err("other nodes have a quorum without this one, and their leader may add it".to_owned())
-    } else if started_at.elapsed() < leader_wait_time(settings, needs_handshake) {
-        Err("this node first waits for a leader of an existing quorum".to_owned())
-    } else {
-        Ok(())
+/// Writes the first entry of a log.
+pub(super) async fn begin_log(
+    raft: &Raft<TypeConfig, StateMachine>,
+    members: BTreeMap<u64, Member>,
+    now: Millis,
+) -> Result<()> {
+    // Both calls are made at once, so that there is no leader in between.
+    let term = skip_used_terms::term_from_clock(now);
+    let term_skip = skip_used_terms::skip_past_term(raft, term, log_id(0, 0));
+    let (init_result, term_skip) = tokio::join!(raft.initialize(members), term_skip);
+    match init_result {
+        // Another voter has begun the log while this one waited for the responses.
+        Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => term_skip,
+        Err(error) => Err(error).context("cannot create the quorum"),
     }
 }
 

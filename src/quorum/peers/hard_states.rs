@@ -11,7 +11,7 @@
 //! In a quorum of two voters each is needed for every decision, so the other one has all that was committed. There a
 //! node may rejoin on an older copy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
@@ -34,7 +34,7 @@ const PEERS_MAX: usize = 1_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct HardStateMessage {
     /// What is on its disk.
-    hard_state: HardState,
+    pub(crate) hard_state: HardState,
     /// The receiver's hard state, as far as the sender knows it.
     pub(crate) receiver_state: HardState,
     /// It found out that its directory is an older copy, and ends.
@@ -74,6 +74,8 @@ struct PeerHardStatesInner {
     peers: Mutex<BTreeMap<(u64, u128), PeerHardState>>,
     /// This node has just started, and does not know yet what the others remember of it.
     is_check_pending: AtomicBool,
+    /// The nodes that have told it so far. `None` once it has accepted entries, or if it needs no check.
+    informants: Mutex<Option<BTreeSet<u64>>>,
     /// Why this node must end.
     outdated_reason: watch::Sender<Option<String>>,
 }
@@ -158,7 +160,25 @@ impl PeerHardStates {
         self.0.is_check_pending.load(Ordering::Acquire) || self.0.outdated_reason.borrow().is_some()
     }
 
-    /// Sets whether this node waits for that.
+    /// Makes this node refuse entries until their sender has said what it remembers. If an older copy acknowledged entries, the
+    /// current directory would be outdated too.
+    pub(crate) fn require_check_before_entries(&self) {
+        *lock(&self.0.informants) = Some(BTreeSet::new());
+    }
+
+    pub(crate) fn note_informant(&self, node: u64) {
+        if let Some(nodes) = lock(&self.0.informants).as_mut().filter(|it| it.len() < PEERS_MAX) {
+            nodes.insert(node);
+        }
+    }
+
+    pub(crate) fn accepts_entries_of(&self, leader: u64) -> bool {
+        let mut informants = lock(&self.0.informants);
+        informants.take_if(|nodes| nodes.contains(&leader));
+        informants.is_none() && self.0.outdated_reason.borrow().is_none()
+    }
+
+    /// Sets whether this node waits for the check before its first vote.
     pub(crate) fn set_check_pending(&self, is_check_pending: bool) {
         self.0.is_check_pending.store(is_check_pending, Ordering::Release);
     }

@@ -22,7 +22,6 @@
 //! does not send a node the entry that removes it, so the node asks (`membership/join.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -48,10 +47,6 @@ pub(crate) const CLOCK_TERM_MAX: u64 = 1 << 30;
 /// elections would need days for it.
 const TERM_JUMP_MAX: u64 = 1_000_000;
 
-/// After this time without contact a leader no longer considers the node a member, since it sends many
-/// heartbeats a second.
-const EXCLUSION_TIMEOUT: Duration = Duration::from_secs(60);
-
 /// A round trip is measured every two seconds. One that is older than this says nothing about the link.
 const ROUND_TRIP_AGE_MAX: Duration = Duration::from_secs(10);
 
@@ -70,13 +65,12 @@ struct PeerIdentitiesInner {
     /// The members of the effective membership.
     members: Mutex<BTreeMap<u64, Member>>,
     voters: Mutex<BTreeSet<u64>>,
-    has_been_voter: AtomicBool,
+    /// Its receivers also wake at each change of the members and of their answers.
+    signs: watch::Sender<QuorumSigns>,
     /// When a leader last sent a request to this node.
     last_leader_contact: Mutex<Instant>,
     /// Whether a leader reported that this node is no longer a member.
     is_removed: watch::Sender<bool>,
-    /// When this node last learned that the others have a quorum without it.
-    excluded_at: Mutex<Option<Instant>>,
     /// The last answers of the other nodes: their identity, and whether they accepted the request.
     last_replies: Mutex<BTreeMap<u64, PeerReply>>,
     /// The last round trip to each member, and when it ended.
@@ -88,6 +82,24 @@ struct PeerIdentitiesInner {
     clock: Arc<QuorumClock>,
     state_hashes: StateHashes,
     exchange_signal: Notify,
+}
+
+/// What this process has learned of its place in the quorum (`membership/machine.rs`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct QuorumSigns {
+    /// The first node that was seen with a log of this cluster.
+    pub(crate) log_holder: Option<u64>,
+    /// This node is its only initial voter.
+    pub(crate) is_lone_voter: bool,
+    /// A leader has sent entries for this node id, but for another directory.
+    pub(crate) is_called_as_member: bool,
+    /// It has led, or a leader has sent it entries while it was a voter.
+    pub(crate) has_been_voter: bool,
+    /// It is a voter of the committed membership. If it has removed itself since, only it may have the log to commit that.
+    pub(crate) is_committed_voter: bool,
+    /// All its listeners accept connections.
+    pub(crate) is_listening: bool,
+    pub(crate) leader: Option<u64>,
 }
 
 /// The last answer of a node.
@@ -152,10 +164,9 @@ impl PeerIdentities {
             alternate_addresses: Mutex::new(configured_members.into_iter().collect()),
             members: Mutex::default(),
             voters: Mutex::default(),
-            has_been_voter: AtomicBool::new(false),
+            signs: watch::Sender::default(),
             last_leader_contact: Mutex::new(Instant::now()),
             is_removed: watch::Sender::new(false),
-            excluded_at: Mutex::default(),
             last_replies: Mutex::default(),
             round_trips: Mutex::default(),
             excluded_directories: Mutex::default(),
@@ -243,19 +254,44 @@ impl PeerIdentities {
 
     /// Sets the effective membership.
     pub(crate) fn set_membership(&self, membership: &Membership) {
-        let members = membership.nodes().map(|(id, member)| (*id, member.clone()));
-        *lock(&self.0.members) = members.collect();
+        let mut has_changed = !membership.nodes().eq(lock(&self.0.members).iter());
+        if has_changed {
+            let members = membership.nodes().map(|(id, member)| (*id, member.clone()));
+            *lock(&self.0.members) = members.collect();
+        }
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         if std::mem::replace(&mut *lock(&self.0.voters), voters.clone()) != voters {
             // The first leader of a new quorum needs the clocks of the others before it writes.
             self.0.exchange_signal.notify_one();
+            has_changed = true;
         }
-        self.0.has_been_voter.fetch_or(self.is_voter(), Ordering::Relaxed);
+        self.0.signs.send_if_modified(|_| has_changed);
     }
 
-    /// Whether this node has been a voter at any time since its start.
-    pub(crate) fn has_been_voter(&self) -> bool {
-        self.0.has_been_voter.load(Ordering::Relaxed)
+    pub(crate) fn signs(&self) -> QuorumSigns {
+        *self.0.signs.borrow()
+    }
+
+    pub(crate) fn watch_signs(&self) -> watch::Receiver<QuorumSigns> {
+        self.0.signs.subscribe()
+    }
+
+    pub(crate) fn edit_signs(&self, edit: impl FnOnce(&mut QuorumSigns)) {
+        self.0.signs.send_if_modified(|signs| {
+            let before = *signs;
+            edit(signs);
+            *signs != before
+        });
+    }
+
+    /// Notes that another node has a log of this cluster.
+    pub(crate) fn note_log_at(&self, node: u64) {
+        self.edit_signs(|signs| signs.log_holder = signs.log_holder.or(Some(node)));
+    }
+
+    /// All members of the effective membership.
+    pub(crate) fn members(&self) -> Vec<Member> {
+        lock(&self.0.members).values().cloned().collect()
     }
 
     /// A member of the effective membership.
@@ -308,7 +344,9 @@ impl PeerIdentities {
     pub(crate) fn add_address(&self, node: u64, server: Member) {
         let (is_member, entry) = (self.member(node).is_some(), (node, server));
         let mut alternate_addresses = lock(&self.0.alternate_addresses);
-        if is_member && !alternate_addresses.contains(&entry) {
+        let address = |it: &Member| it.endpoints.first().map(|it| (it.host.clone(), it.port));
+        let is_same = |it: &(u64, Member)| it.0 == entry.0 && address(&it.1) == address(&entry.1);
+        if is_member && !alternate_addresses.iter().any(is_same) {
             alternate_addresses.push(entry);
         }
     }
@@ -316,7 +354,14 @@ impl PeerIdentities {
     /// Notes a request from a leader.
     pub(crate) fn note_leader_contact(&self) {
         *lock(&self.0.last_leader_contact) = Instant::now();
+    }
+
+    /// Notes that a leader has sent entries unasked, which it does only to its members.
+    pub(crate) fn note_call_of_leader(&self) {
         self.0.is_removed.send_if_modified(std::mem::take);
+        if !self.signs().has_been_voter && self.is_voter() {
+            self.edit_signs(|signs| signs.has_been_voter = true);
+        }
     }
 
     /// Whether a leader sent a request to this node within this time.
@@ -350,16 +395,6 @@ impl PeerIdentities {
         self.is_member() && lock(&self.0.voters).contains(&self.0.local_key.node_id)
     }
 
-    /// Notes that other nodes of this cluster have a quorum without this one.
-    pub(crate) fn mark_excluded(&self) {
-        *lock(&self.0.excluded_at) = Some(Instant::now());
-    }
-
-    /// Whether this node recently learned that the others have a quorum without it.
-    pub(crate) fn is_excluded(&self) -> bool {
-        lock(&self.0.excluded_at).is_some_and(|time| time.elapsed() <= EXCLUSION_TIMEOUT)
-    }
-
     /// Whether the membership allows this node to be a candidate.
     pub(crate) fn can_campaign(&self) -> bool {
         self.matches_membership(self.0.local_key) && !self.is_removed()
@@ -377,7 +412,7 @@ impl PeerIdentities {
     /// others, in which it was the only voter before it lost its directory. So a node becomes a candidate only
     /// after it knows the members.
     pub(crate) fn can_become_candidate(&self) -> bool {
-        self.is_listed_in_membership()
+        (self.is_listed_in_membership() || self.signs().is_committed_voter && self.can_campaign())
             && !self.0.peer_hard_states.is_check_pending()
             && self.may_lead(self.0.local_key.node_id)
     }
@@ -402,7 +437,7 @@ impl PeerIdentities {
             PeerStatus::OtherIdentity
         } else if !to.directory_id.is_nil() && to.directory_id != self.0.local_key.directory_id {
             // They have a quorum with the directory that this node lost.
-            self.mark_excluded();
+            self.note_log_at(from.node_id);
             PeerStatus::OtherIdentity
         } else {
             PeerStatus::Accepted
@@ -442,7 +477,9 @@ impl PeerIdentities {
 
     /// Stores the answer of a node.
     pub(crate) fn set_last_reply(&self, node: u64, peer_reply: PeerReply) {
-        lock(&self.0.last_replies).insert(node, peer_reply);
+        if lock(&self.0.last_replies).insert(node, peer_reply) != Some(peer_reply) {
+            self.0.signs.send_modify(|_| {});
+        }
     }
 
     /// The last answer of a node.
@@ -472,7 +509,7 @@ impl PeerIdentities {
     }
 
     /// Whether the membership has this directory id for the node, or none.
-    fn matches_membership(&self, identity: ReplicaKey) -> bool {
+    pub(crate) fn matches_membership(&self, identity: ReplicaKey) -> bool {
         let members = lock(&self.0.members);
         let stored_member = members.get(&identity.node_id);
         let stored_directory = stored_member.map(|member| member.directory_id);

@@ -67,8 +67,10 @@ impl PeerClient {
 
     /// An error if the peer must get no requests.
     pub(super) fn check_not_diverged(&self) -> Result<()> {
+        let (identities, id) = (&self.network.identities, self.target_id);
+        let directory = identities.member_directory(id).unwrap_or(self.member.directory_id);
         ensure!(
-            !self.network.identities.divergence().is_node_diverged(self.target_id),
+            !identities.divergence().is_node_diverged(id, directory),
             "its metadata log has diverged from this node's"
         );
         Ok(())

@@ -34,6 +34,9 @@ pub(crate) struct NodeReport {
     /// The ids of brokers that other denied clients have used, each with a sentence that names the client.
     #[serde(default)]
     pub(crate) claimed_brokers: Vec<(i32, String)>,
+    /// The sentence about another log that it has found, perhaps at a server that the leader does not know.
+    #[serde(default)]
+    pub(crate) divergence: Option<String>,
     /// Its release and commit. Releases before 0.3.0 send none.
     #[serde(default)]
     pub(crate) version: Option<String>,

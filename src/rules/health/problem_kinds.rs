@@ -58,7 +58,7 @@ pub(super) const KINDS: &[ProblemKind] = {
             Critical,
             "controller",
             "Two metadata logs of one cluster",
-            "Stop all controllers, and compare their directories with `yakt recover`.",
+            "Follow that section. If several controllers lead, stop the brokers first, because they could mix the logs.",
         ),
         problem_kind(
             "different_state",

@@ -57,6 +57,10 @@ fn voter_that_started_late_grants_vote_after_crash() {
         cluster.start_nodes(&cluster.others(late)).await;
         let (leader, epoch) = cluster.wait_for_leader().await;
         cluster.write(leader, 1).await;
+        // The leader adds no directory id while it waits for a new voter that does not answer.
+        cluster.begin(Cut.at(link(leader, Host(4))));
+        cluster.clients.add_voter(leader, Host(4), Uuid::from_u128(4));
+        sleep_ms(50).await;
         cluster.start_nodes(&[late]).await;
         check_final_states(cluster).await;
         leave_behind(cluster, leader, late).await;

@@ -4,6 +4,41 @@ use std::path::PathBuf;
 
 use super::*;
 use crate::admin::recovery::RecoveryPlan;
+use crate::environment::bind_socket;
+
+/// The file of the recovered node no longer names the lost voter.
+#[test]
+fn address_of_a_former_voter_is_asked_only_without_a_password() {
+    let plain = Setup::voters(2)
+        .with("listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT")
+        .with("sasl.enabled.mechanisms=PLAIN")
+        .with("sasl.mechanism.controller.protocol=PLAIN")
+        .with(
+            "listener.name.controller.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+             username=\"node\" password=\"secret\" user_node=\"secret\";",
+        );
+    for (setup, is_asked) in [(Setup::voters(2), true), (plain, false)] {
+        simulate(setup, async |cluster| {
+            let (survivor, lost) = (Host(1), Host(2));
+            cluster.start_nodes(&cluster.hosts()).await;
+            sleep_ms(3_000).await;
+            cluster.kill_nodes(&cluster.hosts()).await;
+            cluster.observed().has_several_logs = true;
+            cluster.configure_bootstrap_servers(survivor, &[survivor]);
+            run_on_host(survivor, async || {
+                let plan = RecoveryPlan::plan(cluster.settings(survivor), &[], None).await;
+                plan.unwrap().execute().await.unwrap();
+            })
+            .await;
+            sleep_ms(10).await;
+            let new_owner = on_host(lost, || bind_socket(lost.address())?.listen(1)).unwrap();
+            cluster.start_nodes(&[survivor]).await;
+            cluster.wait_for_leader().await;
+            let connection = tokio::time::timeout(Duration::from_secs(20), new_owner.accept());
+            assert_eq!(connection.await.is_ok(), is_asked);
+        });
+    }
+}
 
 #[test]
 fn recovery_uses_newest_copy_and_ignores_old_voters() {

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::operator::files_below;
+use super::steps::files_below;
 use super::*;
 use crate::controller::forwarded_request_codec::CALL_KEY;
 use crate::ids::Offset;

@@ -54,8 +54,51 @@ fn existing_log_prevents_bootstrap() {
             }
             assert_no_bootstrap(cluster).await;
             assert_eq!(cluster.write_count(KEPT), OLD_WRITE_COUNT);
+            // They remember that log, and help no third empty voter either.
+            cluster.kill_nodes(&cluster.hosts()).await;
+            cluster.start_nodes(&WIPED).await;
+            assert_no_bootstrap(cluster).await;
+            cluster.kill_nodes(&WIPED[..1]).await;
+            [WIPED[0], KEPT].into_iter().for_each(|host| cluster.wipe_disk(host));
+            cluster.start_nodes(&cluster.hosts()).await;
+            assert_no_bootstrap(cluster).await;
         });
     }
+}
+
+fn format_all_as_standalone(cluster: &Cluster) {
+    for host in cluster.hosts() {
+        cluster.configure_bootstrap_servers(host, &cluster.hosts());
+        cluster.format(host, InitialControllers::Standalone);
+    }
+}
+
+#[test]
+fn standalone_nodes_that_know_each_other_form_one_quorum() {
+    simulate(Setup::voters(3), async |cluster| {
+        format_all_as_standalone(cluster);
+        within_ms(3_000, cluster.form_quorum()).await;
+    });
+}
+
+#[test]
+fn logs_with_the_same_epoch_are_reported_and_keep_working() {
+    simulate(Setup::voters(3), async |cluster| {
+        format_all_as_standalone(cluster);
+        cluster.observed().has_several_logs = true;
+        let fault = cluster.begin(Refusing.at(Scope::All));
+        cluster.start_nodes(&cluster.hosts()).await;
+        sleep_ms(3_000).await;
+        assert_eq!(cluster.observed().leaders.len(), 1, "all lead in one epoch");
+        cluster.end(fault);
+        sleep_ms(3_500).await;
+        for host in cluster.hosts() {
+            let health = cluster.clients.status(host).await.unwrap().flatten().unwrap();
+            let summary = health.problem("diverged_controllers").unwrap().summary.to_lowercase();
+            assert!((1..=3).all(|id| summary.contains(&format!("controller {id}"))), "{summary}");
+            cluster.write(host, 1).await;
+        }
+    });
 }
 
 #[test]

@@ -36,18 +36,20 @@ fn voters_are_added_and_removed_one_by_one() {
 
 /// The follower never receives the entry that removes it.
 #[test]
-fn removed_follower_stops_following_and_auto_joins() {
-    simulate(Setup::voters(3), async |cluster| {
+fn removed_follower_observes_and_auto_joins_only_after_a_restart() {
+    simulate(Setup::voters(3).with(AUTO_JOIN), async |cluster| {
         let (leader, epoch) = cluster.form_quorum().await;
         let removed = cluster.others(leader)[0];
         assert_eq!(cluster.remove_voter(leader, removed).await, 0);
         let knows = cluster.wait_until(removed, "it knows that it is removed", |state| {
-            state.quorum.leader.is_none() && !state.quorum.votes()
+            state.quorum.leader.is_some() && !state.quorum.votes()
         });
-        within_ms(3_500, knows).await;
+        within_ms(2_000, knows).await;
+        sleep_ms(10_000).await;
+        within_ms(0, cluster.wait_for_voters(&cluster.others(removed))).await;
+        cluster.write(removed, 1).await;
 
         cluster.kill_nodes(&[removed]).await;
-        cluster.configure(removed, AUTO_JOIN);
         cluster.start_nodes(&[removed]).await;
         within_ms(4_500, cluster.wait_for_voters(&cluster.hosts())).await;
         cluster.write(leader, 3).await;
@@ -70,12 +72,42 @@ fn removed_leader_cannot_change_voters() {
         assert_eq!(refusal.await.code(), ResponseError::NotLeaderOrFollower.code());
         let (next_leader, epoch) = within_ms(300, cluster.wait_for_leader_after(epoch)).await;
         assert_ne!(next_leader, leader);
-        // No node informs it of the next epoch.
         within_ms(200, cluster.wait_until(leader, "it follows", |it| !it.quorum.leads())).await;
         // It does not join again, although it was removed before its first check of the membership.
         sleep_ms(3_000).await;
         within_ms(0, cluster.wait_for_voters(&cluster.others(leader))).await;
         cluster.assert_leads(next_leader, epoch);
+    });
+}
+
+/// Only the leader may have the entry that removes it. The other voter then needs its vote, and does not get it.
+#[test]
+fn leader_that_fails_during_its_removal_completes_it() {
+    for delay_ms in (0..=240).step_by(20) {
+        simulate(Setup { round_trip_ms: 60, ..Setup::voters(2) }, async |cluster| {
+            let (leader, epoch) = cluster.form_quorum().await;
+            cluster.clients.remove_voter(leader, leader, cluster.directory_id(leader));
+            sleep_ms(delay_ms).await;
+            cluster.kill_nodes(&cluster.hosts()).await;
+            sleep_ms(100).await;
+            cluster.start_nodes(&cluster.hosts()).await;
+            within_ms(5_000, cluster.wait_for_leader_after(epoch)).await;
+            sleep_ms(3_000).await;
+            cluster.write(cluster.others(leader)[0], 1).await;
+        });
+    }
+}
+
+#[test]
+fn voter_is_not_removed_if_the_others_could_not_commit_that() {
+    simulate(Setup::voters(3), async |cluster| {
+        let (leader, epoch) = cluster.form_quorum().await;
+        let followers = cluster.others(leader);
+        cluster.kill_nodes(&followers[..1]).await;
+        assert_eq!(cluster.remove_voter(leader, followers[1]).await, timed_out());
+        sleep_ms(5_000).await;
+        cluster.write(leader, 1).await;
+        cluster.assert_leads(leader, epoch);
     });
 }
 

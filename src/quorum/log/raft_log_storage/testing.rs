@@ -7,8 +7,21 @@ use crate::quorum::Quorum;
 use crate::quorum::encoding::raft_values;
 use crate::quorum::log::store_layout;
 use crate::quorum::openraft_types::{log_term, term_to_epoch, uniform_voters};
+use crate::real_nodes_sim::operator::SeenMembership;
 
 impl Quorum {
+    /// The committed and the newest membership.
+    pub(crate) fn memberships(&self) -> [SeenMembership; 2] {
+        let metrics = self.0.raft.server_metrics().borrow_watched().clone();
+        [metrics.committed_membership_config, metrics.membership_config].map(|stored| {
+            SeenMembership {
+                position: stored.log_id().map(|id| (log_term(&id), id.index)),
+                voter_sets: stored.membership().get_joint_config().clone(),
+                directories: stored.nodes().map(|(id, it)| (*id, it.directory_id)).collect(),
+            }
+        })
+    }
+
     /// The epoch of the vote on the disk.
     pub(crate) fn stored_epoch(&self) -> Epoch {
         let vote = self.0.peer_server.log.hard_state().vote;

@@ -87,7 +87,7 @@ impl Cluster {
 
 /// Configurations and disks.
 impl Cluster {
-    pub(super) fn edit_node<T>(&self, host: Host, edit: impl FnOnce(&mut Node) -> T) -> T {
+    pub(crate) fn edit_node<T>(&self, host: Host, edit: impl FnOnce(&mut Node) -> T) -> T {
         edit(self.nodes.borrow_mut().get_mut(&host).unwrap())
     }
 
@@ -103,13 +103,13 @@ impl Cluster {
         self.configure(host, &format!("controller.quorum.bootstrap.servers={}", servers.join(",")));
     }
 
-    pub(super) fn settings(&self, host: Host) -> Settings {
+    pub(crate) fn settings(&self, host: Host) -> Settings {
         let mut properties = self.edit_node(host, |node| node.properties.clone());
         properties.push(format!("log.dirs={}", self.disk(host).display()));
         on_host(host, || load_settings_without_environment(&properties)).unwrap()
     }
 
-    pub(super) fn disk(&self, host: Host) -> PathBuf {
+    pub(crate) fn disk(&self, host: Host) -> PathBuf {
         self.edit_node(host, |node| node.directory.clone())
     }
 
@@ -152,7 +152,7 @@ impl Cluster {
         self.edit_node(host, |node| node.directory = disk);
     }
 
-    pub(super) fn copy_disk(&self, host: Host) -> PathBuf {
+    pub(crate) fn copy_disk(&self, host: Host) -> PathBuf {
         let (disk, copy) = (self.disk(host), self.new_disk());
         for file in files_below(&disk) {
             let target = copy.join(file.strip_prefix(&disk).unwrap());

@@ -1,0 +1,198 @@
+//! Runs the state machine of the membership: it gathers the facts, and carries out the tasks beside each other.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use futures::future::BoxFuture;
+use futures::stream::{FuturesUnordered, StreamExt};
+use openraft::Raft;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use super::bootstrap_check::{WaitReason, query_voters};
+use super::machine::{
+    MemberFacts, MemberSetup, MemberTask, MembershipMachine, Stage, StartCondition, TaskOutcome,
+};
+use super::observers::{self, FetchedDataSink};
+use super::{join, known_servers, quorum_bootstrap};
+use crate::environment::spawn_blocking;
+use crate::files::{read_small_text, write_durably};
+use crate::ids::Uuid;
+use crate::quorum::apply::state_machine::StateMachine;
+use crate::quorum::log::raft_log_storage::RaftLog;
+use crate::quorum::openraft_types::{Member, TypeConfig};
+use crate::quorum::peers::configured_addresses::local_member;
+use crate::quorum::peers::identity_check::PeerIdentities;
+use crate::quorum::publisher::Publisher;
+use crate::settings::Settings;
+use crate::time_and_random::Clock;
+
+/// The file of a directory that has seen a log of its cluster. It has the id of the node with that log. Older releases ignore it.
+pub(crate) const SIGHTING_FILE: &str = "log-seen-at";
+/// How often the facts are read without a signal: by a voter that has a leader, and by any other node.
+const STEP_INTERVALS: (Duration, Duration) =
+    (Duration::from_millis(500), Duration::from_millis(50));
+
+pub(crate) struct MembershipDriver {
+    pub(crate) raft: Raft<TypeConfig, StateMachine>,
+    pub(crate) identities: PeerIdentities,
+    pub(crate) log: RaftLog,
+    pub(crate) publisher: Publisher,
+    pub(crate) settings: Arc<Settings>,
+    pub(crate) initial_members: BTreeMap<u64, Member>,
+    pub(crate) sink: Arc<dyn FetchedDataSink>,
+    pub(crate) start_condition: watch::Sender<StartCondition>,
+}
+
+impl MembershipDriver {
+    /// Reads what the directory has seen, before any request arrives. The future runs until the node stops.
+    pub(crate) fn start(self) -> impl Future<Output = Result<()>> {
+        let (settings, security) = (&self.settings, self.identities.connection_security());
+        let local_id = self.identities.local_key().node_id;
+        let is_initial = self.initial_members.contains_key(&local_id);
+        let setup = MemberSetup {
+            local_id,
+            initial_voter_count: if is_initial { self.initial_members.len() } else { 0 },
+            is_formatted_by_administrator: settings.is_formatted_by_administrator,
+            is_expected: self.log.last_log_id().is_none() && (is_initial || settings.log_was_lost),
+            joins_automatically: settings.controller_quorum_auto_join_enable,
+            sends_secret: security.sends_secret(),
+            leader_wait: quorum_bootstrap::leader_wait_time(settings, security.needs_handshake()),
+        };
+        let path = settings.metadata_log_dir.join(SIGHTING_FILE);
+        if path.exists() {
+            let id = read_small_text(&path).ok().and_then(|text| text.trim().parse().ok());
+            self.identities.note_log_at(id.unwrap_or(local_id));
+        }
+        self.identities.edit_signs(|signs| signs.is_lone_voter = setup.initial_voter_count == 1);
+        self.run(MembershipMachine::new(setup, Instant::now()))
+    }
+
+    async fn run(self, mut machine: MembershipMachine) -> Result<()> {
+        let (mut signs, mut wait_reason) = (self.identities.watch_signs(), WaitReason::new());
+        let metrics = self.log.writer().sync_times().metrics();
+        let mut running = FuturesUnordered::new();
+        loop {
+            let (facts, now) = (self.facts(), Instant::now());
+            for task in machine.step(&facts, now) {
+                let work = self.begin_task(task, &machine);
+                running.push(async move { (task, work.await) });
+            }
+            self.start_condition.send_replace(machine.start_condition(&facts, now));
+            metrics.needs_vote.store(!machine.is_plain_observer(), Ordering::Relaxed);
+            let do_agree = facts.has_leader && !self.has_diverged_member();
+            metrics.do_members_agree.store(do_agree, Ordering::Relaxed);
+            let is_calm = facts.is_voter && facts.has_leader;
+            tokio::select! {
+                biased;
+                Some((task, outcome)) = running.next() => {
+                    if let Some(reason) = machine.finish(task, outcome?, &facts, Instant::now()) {
+                        wait_reason.log_reason(reason);
+                    }
+                }
+                _ = signs.changed() => {}
+                () = sleep(if is_calm { STEP_INTERVALS.0 } else { STEP_INTERVALS.1 }) => {}
+            }
+        }
+    }
+
+    fn facts(&self) -> MemberFacts {
+        let (identities, state) = (&self.identities, self.publisher.current_state());
+        let local_id = identities.local_key().node_id;
+        // openraft does not send a node the entry that removes it.
+        let silence_max = Duration::from_millis(self.settings.raft_election_max_ms);
+        let has_moved = identities.member(local_id).is_some_and(|entry| {
+            local_member(&self.settings, Some(&entry))
+                .is_some_and(|own| own.endpoints != entry.endpoints)
+        });
+        let is_member = identities.is_listed_in_membership();
+        MemberFacts {
+            signs: identities.signs(),
+            has_log: self.log.last_log_id().is_some() || self.log.vote().is_some(),
+            is_member,
+            is_voter: is_member && identities.voters().contains(&local_id),
+            leads: self.raft.is_leader(),
+            has_leader: state.quorum.leader.is_some(),
+            has_outdated_entry: has_moved || !identities.has_leader_contact(silence_max),
+            knows_other_log: state.divergence.is_some(),
+        }
+    }
+
+    /// Whether a node with another log is a member, or answers in the place of one.
+    fn has_diverged_member(&self) -> bool {
+        self.identities.other_members().into_iter().any(|id| {
+            let divergence = self.identities.divergence();
+            let directory = self.identities.member_directory(id).unwrap_or_default();
+            divergence.is_node_diverged(id, directory)
+                || divergence.is_node_diverged(id, Uuid::nil())
+                    && !self.identities.round_trips().contains_key(&id)
+        })
+    }
+
+    /// An error ends the node.
+    fn begin_task<'a>(
+        &'a self,
+        task: MemberTask,
+        machine: &MembershipMachine,
+    ) -> BoxFuture<'a, Result<TaskOutcome>> {
+        let Self { raft, identities, log, settings, .. } = self;
+        let (stage, own_address) =
+            (machine.stage, machine.survey.as_ref().and_then(|it| it.own_address));
+        match task {
+            // Apache's controllers may have these addresses now, and would log an error for each request.
+            MemberTask::CompareLogs if self.publisher.current_state().is_transferred() => {
+                Box::pin(async { Ok(TaskOutcome::Done) })
+            }
+            MemberTask::CompareLogs => {
+                Box::pin(async move { Ok(self.compare_logs(stage, own_address).await) })
+            }
+            MemberTask::BeginLog => {
+                let responses = machine.survey.as_ref().map(|survey| &survey.initial_voters);
+                let members = quorum_bootstrap::with_directories(&self.initial_members, responses);
+                let work = quorum_bootstrap::begin_log(raft, members, identities.clock().now());
+                Box::pin(async move { work.await.map(|()| TaskOutcome::Done) })
+            }
+            MemberTask::StoreSighting(id) => Box::pin(async move {
+                let path = settings.metadata_log_dir.join(SIGHTING_FILE);
+                let write = move || write_durably(&path, format!("{id}\n").as_bytes());
+                spawn_blocking(write).await.context("the node is stopping")??;
+                Ok(TaskOutcome::Done)
+            }),
+            MemberTask::AskToJoin => {
+                Box::pin(async move { Ok(join::request_join(identities, settings).await) })
+            }
+            MemberTask::Observe => Box::pin(async move {
+                Ok(observers::observe(raft, identities, log, settings, &*self.sink).await)
+            }),
+            MemberTask::ReportAddress => Box::pin(async move {
+                join::announce_address(raft, identities, settings).await;
+                Ok(TaskOutcome::Done)
+            }),
+        }
+    }
+
+    async fn compare_logs(&self, stage: Stage, own_address: Option<SocketAddr>) -> TaskOutcome {
+        let Self { identities, log, settings, .. } = self;
+        let no_voters = BTreeMap::new();
+        let voters = if stage == Stage::Forming { &self.initial_members } else { &no_voters };
+        // Members compare their logs anyway. But without a leader, all may have moved to each other's addresses.
+        let has_leader = self.publisher.current_state().quorum.leader.is_some();
+        let mut asked_members = if has_leader { identities.members() } else { Vec::new() };
+        let own = own_address.filter(|_| has_leader);
+        asked_members.extend(own.map(|it| Member::from_address(&it.ip().to_string(), it.port())));
+        asked_members.extend(voters.values().filter(|_| voters.len() > 1).cloned());
+        let text = quorum_bootstrap::voters_text(voters);
+        let log_if_formatted = settings.is_formatted_by_administrator.then_some(log);
+        let (responses, mut survey) = tokio::join!(
+            query_voters(identities, voters, &text, log_if_formatted),
+            known_servers::compare_logs(identities, log, settings, &asked_members)
+        );
+        survey.initial_voters = responses;
+        survey.own_address = survey.own_address.or(own_address);
+        TaskOutcome::Compared(survey)
+    }
+}

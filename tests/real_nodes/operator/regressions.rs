@@ -1,0 +1,66 @@
+//! Plans that have found faults, as their written steps.
+
+use super::plan::Incident::*;
+use super::plan::Procedure::*;
+use super::plan::Slip::*;
+use super::plan::{Plan, Step, Style};
+use crate::real_nodes_sim::cluster::Setup;
+use crate::real_nodes_sim::search::SearchedSchedule;
+
+fn plan(style: Style, step: Step) -> Plan {
+    let setup = Setup { broker_count: 0, ..Setup::voters(3) };
+    Plan { seed: 1, setup, style, joins_automatically: false, steps: vec![step] }
+}
+
+fn slow(step: Step) -> Step {
+    Step { pause_ms: 10_000, ..step }
+}
+
+#[track_caller]
+fn assert_passes(plan: &Plan) {
+    let outcome = plan.simulate();
+    assert!(outcome.result.is_ok(), "{}", outcome.timeline);
+}
+
+#[test]
+fn start_on_an_empty_directory_does_not_cost_two_intact_voters_their_quorum() {
+    let (slip, incident) = (Some(EmptyDirectory(0)), Some(Down(2)));
+    let step = Step { target: 1, slip, incident, ..Step::of(Restart) };
+    assert_passes(&plan(Style::Unattended, slow(step)));
+}
+
+#[test]
+fn recovery_on_all_hosts_is_not_healthy() {
+    assert_passes(&plan(Style::Static, Step { slip: Some(AllHosts), ..Step::of(Recover) }));
+}
+
+#[test]
+fn disks_are_replaced_in_turn_after_the_start_line() {
+    for style in [Style::Static, Style::Standalone] {
+        assert_passes(&plan(style, Step::of(ReplaceDisksInTurn)));
+    }
+}
+
+#[test]
+fn plan_gives_the_same_bytes_every_time() {
+    let plan = plan(Style::Standalone, Step::of(Recover));
+    let [first, second] = [plan.simulate(), plan.simulate()];
+    assert!(first.result.is_ok(), "{}", first.timeline);
+    assert_eq!(first.traffic_hash, second.traffic_hash);
+}
+
+#[test]
+fn copied_file_of_the_only_voter_begins_no_unnoticed_log() {
+    let mut plan = plan(Style::Static, Step { slip: Some(CopiedFile), ..Step::of(Restart) });
+    (plan.setup.voter_count, plan.steps[0]) = (1, slow(plan.steps[0]));
+    assert_passes(&plan);
+}
+
+#[test]
+fn start_on_an_older_copy_leaves_the_current_directory_usable() {
+    let (slip, incident) = (Some(OlderDirectory(0)), Some(Down(2)));
+    let mut plan =
+        plan(Style::Static, slow(Step { target: 1, slip, incident, ..Step::of(Restart) }));
+    plan.setup.voter_count = 5;
+    assert_passes(&plan);
+}
