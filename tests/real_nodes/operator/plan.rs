@@ -144,8 +144,12 @@ impl Step {
             [FaultKind::Kill, FaultKind::Kill, FaultKind::Cut, FaultKind::Pause, slow_syncs];
         let (kind, ms) = (pick(random, &kinds), pick(random, &[100, 3_000, 15_000]));
         let fault = Some(Incident::Fault { kind, target, at_ms, ms });
-        let incident =
-            pick(random, &[None, None, fault, fault, down, down.filter(|_| slip.is_some())]);
+        // An empty directory does the most harm while another voter is down.
+        let if_empty = down.filter(|_| slip == Some(empty));
+        let incident = pick(
+            random,
+            &[if_empty, if_empty, fault, fault, down, down.filter(|_| slip.is_some())],
+        );
         Self {
             number,
             procedure,

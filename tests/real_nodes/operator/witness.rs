@@ -151,7 +151,9 @@ impl Operator<'_> {
             let has_run = |id: &Uuid| {
                 witness.directories.get(id).is_none_or(|it| now - it.ran_at < NOTICE_TIME)
             };
-            let could_commit = newest.voter_sets.len() == 1 || newest.has_majorities(has_run);
+            let is_known = |set| witness.committed.voter_sets.contains(set);
+            let could_commit =
+                newest.voter_sets.iter().all(is_known) || newest.has_majorities(has_run);
             witness
                 .proposed
                 .entry(newest.position)
