@@ -1,7 +1,7 @@
 //! Finds the commit that is built, for `yakt --version`.
 //!
 //! The variable `YAKT_COMMIT` takes precedence, for a build from an archive. Without it and without git, the
-//! commit is "unknown".
+//! commit is "unknown". A debug build has "development", so that a commit does not recompile the tests.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,6 +9,8 @@ use std::process::Command;
 fn main() {
     println!("cargo::rerun-if-env-changed=YAKT_COMMIT");
     let given = std::env::var("YAKT_COMMIT").ok().filter(|commit| !commit.is_empty());
+    let is_debug = std::env::var("PROFILE").is_ok_and(|profile| profile == "debug");
+    let given = given.or_else(|| is_debug.then(|| "development".to_owned()));
     let commit = given.or_else(checked_out_commit).unwrap_or_else(|| "unknown".to_owned());
     println!("cargo::rustc-env=YAKT_BUILD_COMMIT={commit}");
 }
