@@ -46,6 +46,7 @@ mod policy_log;
 pub mod refusal_log;
 pub mod event_loop;
 mod task_schedule;
+pub(crate) mod voter_change_origins;
 pub mod voter_requests;
 
 use std::future::Future;
@@ -56,6 +57,7 @@ use crate::ids::{BrokerId, Epoch, Uuid, Voter};
 use crate::image::Image;
 use crate::records::batch::Batch;
 use crate::refusal::Refusal;
+use crate::rules::Caller;
 
 pub use crate::feed::record_origin::{BackgroundTask, ChangeSource, RecordOrigin};
 
@@ -65,6 +67,16 @@ pub(crate) fn change_author(origin: &RecordOrigin) -> ChangeAuthor {
         ChangeSource::Http | ChangeSource::Command => ChangeAuthor::Operator,
         ChangeSource::BackgroundTask(BackgroundTask::PartitionMoves) => ChangeAuthor::MoveTask,
         _ => ChangeAuthor::Other,
+    }
+}
+
+/// The origin of the records that a request of this caller causes.
+pub(crate) fn request_origin(caller: &Caller, source: ChangeSource) -> RecordOrigin {
+    RecordOrigin {
+        principal: caller.principal.clone(),
+        client_id: caller.client_id.clone().unwrap_or_default(),
+        host: caller.host.as_str().into(),
+        source,
     }
 }
 

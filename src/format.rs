@@ -420,8 +420,9 @@ fn first_start_options(
         0 if has_no_other_bootstrap_servers(settings) => InitialControllers::Standalone,
         0 if auto_joins => InitialControllers::None,
         0 => bail!(
-            "{directory} is not formatted, and controller.quorum.bootstrap.servers names other controllers: to join \
-             theirs, set controller.quorum.auto.join.enable=true and give --cluster-id; for a new quorum, format it with \
+            "{directory} is not formatted, and controller.quorum.bootstrap.servers names other controllers. If this \
+             node has run before, mount its disk, or correct log.dirs. Otherwise, to join their quorum, \
+             set controller.quorum.auto.join.enable=true and give --cluster-id; for a new quorum, format it with \
              yakt format --initial-controllers ..."
         ),
     };
@@ -429,7 +430,8 @@ fn first_start_options(
         Some(id) => id.to_owned(),
         None if voters <= 1 => base64(random.uuid()).to_string(),
         None => bail!(
-            "{directory} is not formatted, and all {voters} voters need the same cluster id: start each \
+            "{directory} is not formatted. If this node has run before, mount its disk, or correct log.dirs. In a new \
+             cluster, all {voters} voters need the same cluster id: start each \
              with, for example, --cluster-id {}",
             base64(random.uuid())
         ),

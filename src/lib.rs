@@ -71,6 +71,7 @@ pub mod files;
 pub mod settings;
 pub mod input_grammar;
 pub mod locks;
+mod observations;
 pub mod metrics;
 pub mod sockets;
 

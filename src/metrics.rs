@@ -1,13 +1,8 @@
 //! All counters, gauges and timers. Code that counts gets an `Arc<Metrics>`; there are no globals. Numbers
 //! that the published state has anyway (brokers, topics, offsets, leader) are not counted again: the metrics
-//! page reads them there.
+//! page reads them there. No decision reads a metric: its evidence is in `observations`.
 
-pub(crate) mod broker_listeners;
-mod ended_processes;
-pub(crate) mod node_findings;
-pub(crate) mod observer_report;
 pub(crate) mod quorum_metrics;
-pub(crate) mod refusals;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -16,23 +11,12 @@ use std::sync::{Arc, Mutex};
 use crate::ids::BrokerId;
 pub use crate::ids::close_reason::CloseReason;
 use crate::locks::lock;
+use crate::observations::NodeObservations;
 use crate::time_and_random::Ticks;
-use broker_listeners::BrokerListeners;
-use ended_processes::EndedProcesses;
-use node_findings::NodeFindings;
 use quorum_metrics::QuorumMetrics;
-use refusals::{BrokerLogins, RefusedTopics};
 
 /// APIs with numbers from 0 up to this one have their own metrics; all others share one entry.
 const API_KEY_MAX: usize = 127;
-
-/// Most brokers whose refused registrations are remembered.
-const REFUSED_MAX: usize = 1_000;
-/// A broker that is refused for at least this long will not register without an operator's action. One that restarts is refused until its old
-/// session ends.
-const REFUSED_MS_MIN: i64 = 15_000;
-/// A broker that has not tried to register for longer than this has given up.
-const REFUSED_MS_MAX: i64 = 60_000;
 
 /// Most counters of violated rules: more than a topic policy has rules. Beyond it, all begin again at 0.
 const POLICY_COUNTERS_MAX: usize = 5_000;
@@ -40,35 +24,13 @@ const POLICY_COUNTERS_MAX: usize = 5_000;
 /// The violations of topic policies, by rule and mode.
 pub type PolicyViolationCounts = BTreeMap<(Arc<str>, &'static str), u64>;
 
-/// The refused registrations of a broker.
-#[derive(Debug)]
-struct RefusedRegistration {
-    first_refused_at: Ticks,
-    last_refused_at: Ticks,
-    reason: String,
-}
-
 /// All metrics of one node.
 #[derive(Debug, Default)]
 pub struct Metrics {
     api_metrics: Apis,
-    last_heartbeat_times: Mutex<BTreeMap<BrokerId, Ticks>>,
-    refused_brokers: Mutex<BTreeMap<BrokerId, RefusedRegistration>>,
     policy_violations: Mutex<PolicyViolationCounts>,
-    /// What this node has found wrong with itself.
-    pub(crate) findings: NodeFindings,
-    /// Only `yakt observe` fills it.
-    pub(crate) observer: Mutex<observer_report::ObserverReport>,
-    /// Which listeners of brokers accept connections.
-    pub(crate) broker_listeners: BrokerListeners,
-    /// For how long the metadata of each broker has stood still, by its heartbeats.
-    pub(crate) metadata_standstill_ms: Mutex<BTreeMap<BrokerId, i64>>,
-    /// Who has acted as a broker, and whom the ACLs have denied that.
-    pub(crate) broker_logins: BrokerLogins,
-    /// The internal topics that cannot be created.
-    pub(crate) refused_topics: RefusedTopics,
-    /// The processes of brokers that have ended on a running host.
-    pub(crate) ended_processes: EndedProcesses,
+    /// The metrics page shows some of them, and released methods pass them on.
+    observations: Arc<NodeObservations>,
     /// Sync times and round trips.
     pub(crate) quorum: Arc<QuorumMetrics>,
 
@@ -145,9 +107,17 @@ impl Metrics {
     pub fn with_channel(channel: Arc<RaftChannelMetrics>) -> Self {
         Self { channel, ..Self::default() }
     }
-    /// The same metrics, with what other parts of the node have found and measured.
-    pub(crate) fn with_shared(self, findings: NodeFindings, quorum: Arc<QuorumMetrics>) -> Self {
-        Self { findings, quorum, ..self }
+    /// The same metrics, with what other parts of the node have observed and measured.
+    pub(crate) fn with_shared(
+        self,
+        observations: Arc<NodeObservations>,
+        quorum: Arc<QuorumMetrics>,
+    ) -> Self {
+        Self { observations, quorum, ..self }
+    }
+    /// Only for the released types that take the metrics, and can take no further argument or field.
+    pub(crate) fn node_observations(&self) -> &Arc<NodeObservations> {
+        &self.observations
     }
     /// The metrics of one API.
     pub fn api(&self, key: i16) -> &ApiMetrics {
@@ -178,7 +148,7 @@ impl Metrics {
     }
     /// Stores the time of a registered broker's heartbeat.
     pub fn note_heartbeat(&self, broker: BrokerId, time: Ticks) {
-        self.lock_heartbeats().insert(broker, time);
+        self.observations.note_heartbeat(broker, time);
     }
     /// Removes unregistered brokers, if more brokers are stored than registered.
     pub fn remove_unregistered(
@@ -186,43 +156,23 @@ impl Metrics {
         registered_count: usize,
         is_registered: impl Fn(BrokerId) -> bool,
     ) {
-        let mut heartbeats = self.lock_heartbeats();
-        if heartbeats.len() > registered_count {
-            heartbeats.retain(|broker, _| is_registered(*broker));
-            lock(&self.metadata_standstill_ms).retain(|broker, _| is_registered(*broker));
-        }
+        self.observations.remove_unregistered(registered_count, is_registered);
     }
     /// The time of each broker's last heartbeat to this node.
     pub fn heartbeats(&self) -> BTreeMap<BrokerId, Ticks> {
-        self.lock_heartbeats().clone()
+        self.observations.heartbeats()
     }
     /// Stores that the registration of a broker was refused.
     pub fn registration_refused(&self, broker: BrokerId, reason: &str, now: Ticks) {
-        let mut refused_brokers = lock(&self.refused_brokers);
-        refused_brokers
-            .retain(|_, refusal| now.ms_since(refusal.last_refused_at) <= REFUSED_MS_MAX);
-        if refused_brokers.len() < REFUSED_MAX || refused_brokers.contains_key(&broker) {
-            let first_refused_at =
-                refused_brokers.get(&broker).map_or(now, |refusal| refusal.first_refused_at);
-            let reason = reason.to_owned();
-            refused_brokers.insert(
-                broker,
-                RefusedRegistration { first_refused_at, last_refused_at: now, reason },
-            );
-        }
+        self.observations.refused_registrations.note(broker, reason, now);
     }
     /// Stores that a broker has registered.
     pub fn registration_accepted(&self, broker: BrokerId) {
-        lock(&self.refused_brokers).remove(&broker);
+        self.observations.refused_registrations.forget(broker);
     }
     /// The brokers that have been refused for a while, with the last reason.
     pub fn refused_brokers(&self, now: Ticks) -> Vec<(BrokerId, String)> {
-        let refused_brokers = lock(&self.refused_brokers);
-        let persistent = refused_brokers.iter().filter(|(_, refusal)| {
-            now.ms_since(refusal.first_refused_at) >= REFUSED_MS_MIN
-                && now.ms_since(refusal.last_refused_at) <= REFUSED_MS_MAX
-        });
-        persistent.map(|(broker, refusal)| (*broker, refusal.reason.clone())).collect()
+        self.observations.refused_registrations.current(now)
     }
     /// Counts violations of a rule for topics.
     pub fn add_policy_violations(&self, rule: &Arc<str>, mode: &'static str, count: u64) {
@@ -235,9 +185,6 @@ impl Metrics {
     /// The violations of rules for topics.
     pub fn policy_violations(&self) -> PolicyViolationCounts {
         lock(&self.policy_violations).clone()
-    }
-    fn lock_heartbeats(&self) -> std::sync::MutexGuard<'_, BTreeMap<BrokerId, Ticks>> {
-        lock(&self.last_heartbeat_times)
     }
 }
 

@@ -40,12 +40,14 @@ use crate::controller::event_loop::ControllerLoop;
 use crate::controller::leader_router::LeaderRouter;
 use crate::controller::move_service::MoveService;
 use crate::controller::quorum_controller::QuorumController;
+use crate::controller::voter_change_origins::VoterChangeOrigins;
 use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
 use crate::format::{self, OpenedDirectory};
 use crate::http::{self, HttpServer};
 use crate::ids::{Epoch, Voter};
 use crate::metrics::Metrics;
+use crate::observations::NodeObservations;
 use crate::quorum::{Quorum, QuorumEvents};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
@@ -187,8 +189,10 @@ impl RunningNode {
         )
         .await?;
         let clock: Arc<dyn Clock> = quorum.clock();
+        let observations =
+            Arc::new(NodeObservations::new(security.findings().clone(), quorum.observation()));
         let metrics = Metrics::with_channel(Arc::clone(security.channel()));
-        let metrics = Arc::new(metrics.with_shared(security.findings().clone(), quorum.metrics()));
+        let metrics = Arc::new(metrics.with_shared(Arc::clone(&observations), quorum.metrics()));
         format::lost_log_recovery::note_log_created(&settings, clock.now())?;
         let context = start_controller(
             &quorum,
@@ -198,6 +202,7 @@ impl RunningNode {
             &settings,
             clock,
             metrics,
+            &observations,
         );
         let reload_certificates = Arc::new(Notify::new());
         start_background_tasks(&quorum, &context, &security, &reload_certificates);
@@ -275,6 +280,7 @@ fn start_controller(
     settings: &Arc<Settings>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
+    observations: &Arc<NodeObservations>,
 ) -> http::HttpContext {
     let fetch_server = FetchServer::new(
         state_receiver.clone(),
@@ -298,7 +304,9 @@ fn start_controller(
         file_sender,
     );
     quorum.fault().spawn_vital("the requests for the files of brokers", file_reports);
+    let voter_changes = VoterChangeOrigins::default();
     let mut controller = controller
+        .with_voter_changes(voter_changes.clone())
         .with_broker_files(broker_files)
         .with_clock_check(move || quorum_clock.is_reliable())
         .with_metrics(Arc::clone(&metrics))
@@ -307,7 +315,7 @@ fn start_controller(
         settings,
         state_receiver.clone(),
         &clock,
-        &metrics,
+        observations,
     ) {
         controller = controller.with_replica_logs(logs);
         quorum.fault().spawn_vital("the queries of replica logs", queries.run());
@@ -331,6 +339,7 @@ fn start_controller(
         state_receiver: state_receiver.clone(),
         settings: Arc::clone(settings),
         health_monitor: Arc::clone(&health),
+        voter_changes,
     };
     let moves = MoveService::new(
         Arc::clone(&clock),
@@ -405,7 +414,7 @@ fn start_background_tasks(
     let settings_check = ineffective_settings::watch_settings(
         state_receiver.clone(),
         Arc::clone(settings),
-        metrics.findings.clone(),
+        context.health.observations().findings.clone(),
     );
     quorum.fault().spawn_vital("the check of the settings", settings_check);
     let broker_check = unreached_leader::resign_if_unreached(quorum.clone(), context.clone());

@@ -68,6 +68,7 @@ use crate::feed::snapshot_file::SnapshotId;
 use crate::ids::{BrokerId, Endpoint, Epoch, ReplicaState, Uuid, Voter};
 use crate::locks::lock;
 use crate::metrics::quorum_metrics::QuorumMetrics;
+use crate::observations::quorum_observation::QuorumObservation;
 use crate::refusal::Refusal;
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
@@ -209,6 +210,10 @@ impl Quorum {
     pub(crate) fn note_listening(&self) -> watch::Receiver<StartCondition> {
         self.0.latencies.identities.edit_signs(|signs| signs.is_listening = true);
         self.0.start_condition.clone()
+    }
+
+    pub(crate) fn observation(&self) -> Arc<Mutex<QuorumObservation>> {
+        Arc::clone(self.0.latencies.identities.observation())
     }
 
     /// The sync times and round trips of this node.

@@ -15,5 +15,5 @@ pub use export::{Export, export, export_with_warnings};
 pub use metadata_source::MetadataSource;
 pub(crate) use probe_voters::{ProbedVoter, probe_voters};
 pub use status::{ClusterStatus, QuorumStatus, VoterStatus, status, status_over_http};
-pub(crate) use status::{StatusDetails, details_over_http, status_with_details};
+pub(crate) use status::{StatusDetails, status_with_details, status_with_details_over_http};
 pub use watch_changes::{ChangeQuery, ChangesEnd, WatchEvent};

@@ -37,7 +37,9 @@ fn format_findings(mut findings: Vec<Finding>) -> (String, bool) {
         (0, warning_count) => format!("Configuration OK. Warnings: {warning_count}."),
         (error_count, _) => format!("Configuration errors: {error_count}."),
     };
-    (text + &summary, error_count == 0)
+    let has_quorum_warning = findings.iter().any(|finding| finding.about == "quorum");
+    let reminder = if has_quorum_warning { " The running quorum needs attention." } else { "" };
+    (text + &summary + reminder, error_count == 0)
 }
 
 #[cfg(test)]

@@ -100,13 +100,13 @@ async fn observe(
             format!("cannot read the history in {}", settings.metadata_log_dir.display())
         })?;
     let publisher = follower.publisher().clone();
-    let (published, clock, metrics) =
-        (publisher.subscribe(), publisher.clock(), publisher.metrics());
+    let (published, clock, observations) =
+        (publisher.subscribe(), publisher.clock(), publisher.observations());
     tokio::spawn(state_log::log_state_at_signals(
         state_log::listen_for_sigquit()?,
         published.clone(),
     ));
-    let http = start_observer_http(published, Arc::clone(&settings), clock, metrics).await?;
+    let http = start_observer_http(published, Arc::clone(&settings), clock, observations).await?;
     let age_watcher = publisher.clone();
     tokio::spawn(async move { age_watcher.watch_age().await });
     let started =

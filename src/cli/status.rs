@@ -19,8 +19,8 @@ use crate::client::cluster_address::ClusterAddress;
 use crate::client::kafka_client::BootstrapControllers;
 use crate::describe::many;
 use crate::ids::{BrokerId, listed};
-use crate::metrics::observer_report::ObserverReport;
-use crate::rules::health::HealthProblem;
+use crate::observations::observer_report::ObserverReport;
+use crate::rules::health::{HealthProblem, ProblemKind, causes_first};
 use crate::settings::Settings;
 use crate::text_escaping::escape_line;
 
@@ -89,9 +89,7 @@ async fn fetch_status(
     source: &ClusterAddress,
 ) -> anyhow::Result<(ClusterStatus, StatusDetails, Vec<ProbedVoter>)> {
     let (status, details) = match source {
-        ClusterAddress::Http(client) => {
-            (inspect::status_over_http(client).await?, inspect::details_over_http(client).await?)
-        }
+        ClusterAddress::Http(client) => inspect::status_with_details_over_http(client).await?,
         ClusterAddress::Controllers(controllers) => {
             inspect::status_with_details(controllers).await?
         }
@@ -114,7 +112,7 @@ async fn fetch_status(
 /// The fields of `/v1/health`, and what the screen shows.
 fn format_json(
     status: &ClusterStatus,
-    StatusDetails { observer, versions, notes, .. }: &StatusDetails,
+    StatusDetails { observer, versions, claims, remedies, notes, .. }: &StatusDetails,
     probed_voters: &[ProbedVoter],
 ) -> anyhow::Result<String> {
     let quorum = status.quorum.as_ref().map(|quorum| {
@@ -141,6 +139,8 @@ fn format_json(
         "node_id": health.node_id,
         "is_complete": health.is_complete,
         "problems": health.problems,
+        "claims": claims,
+        "remedies": remedies,
         "moves": health.moves,
         "cluster_id": status.cluster_id,
         "quorum": quorum,
@@ -200,7 +200,7 @@ fn format_status(
         return text + "Cluster is healthy.";
     }
     text += "Problems";
-    for problem in &health.problems {
+    for problem in causes_first(&health.problems, &details.remedies) {
         let HealthProblem { severity, count, summary, hint, objects, .. } = problem;
         let mut names = objects.join(", ");
         if !objects.is_empty() {
@@ -272,13 +272,6 @@ fn format_leaderless_quorum(voters: &[ProbedVoter]) -> String {
         };
         text += &format!("            {id}  {}\n", escape_line(&format!("{address}  {state}")));
     }
-    let unknown_count = voters.iter().filter(|voter| voter.is_unknown).count();
-    if answer_count + unknown_count < majority {
-        text += "            Start the voters that are down. Only if a majority is lost permanently, use `yakt recover`: \
-                 see docs/lost-quorum.md.\n";
-    } else if answer_count < majority {
-        text += "            An unknown voter may be slow or down. Check its host and its link: see docs/troubleshoot.md.\n";
-    }
     text
 }
 
@@ -318,7 +311,8 @@ fn format_brokers(ClusterStatus { brokers, health, .. }: &ClusterStatus) -> Stri
     if brokers.is_empty() {
         return "Brokers     none has registered\n".to_owned();
     }
-    let unconfirmed_count = health.problem("unconfirmed_brokers").map_or(0, |it| it.count);
+    let unconfirmed_count =
+        health.problem(ProblemKind::UnconfirmedBrokers).map_or(0, |it| it.count);
     let alive_count = (brokers.len() - fenced_ids.len()).saturating_sub(unconfirmed_count);
     let mut text = format!("Brokers     {alive_count} of {} are alive", brokers.len());
     if unconfirmed_count > 0 {
@@ -396,13 +390,13 @@ mod tests {
             Partitions  12 in 2 topics; 1 without a leader, 6 with replicas out of sync
             Problems
               critical  1 partition is offline (no leader)
-                        Clients can neither read nor write. Start the brokers that have the replicas.
+                        Clients can neither read nor write. Check whether the brokers run. If one does not, start it. If it does, see its log, and check its connection to the controllers.
               warning   6 partitions are under-replicated
-                        Replicas are out of sync. Start the brokers that have them, or wait until they have caught up.
+                        Replicas are out of sync. Check whether the brokers run. If one does not, start it. If it does, see its log, and check its connection to the controllers.
               warning   1 broker is down (fenced): 102
-                        Start the broker. If it is lost permanently, replace its replicas with `yakt decommission`.
+                        Check whether broker 102 runs. If it does not, start it. If it does, see its log, and check its connection to the controllers.
               warning   2 controllers are behind the leader: 2, 3
-                        Wait until the controller has caught up. If it does not, check its disk and its log."#]]
+                        Check whether controllers 2, 3 run. If one does not, start it. If it does, check its host for pauses and a hanging disk, and DNS and the firewalls at both ends."#]]
         .assert_eq(&format_status(&status, &StatusDetails::default(), &[]));
         let json: serde_json::Value =
             serde_json::from_str(&format_json(&status, &StatusDetails::default(), &[]).unwrap())
@@ -421,7 +415,7 @@ mod tests {
     }
 
     #[test]
-    fn recovery_is_named_only_if_no_majority_answers() {
+    fn probed_voters_are_listed_with_their_errors() {
         let voter = |id, error: Option<&str>| ProbedVoter {
             id,
             address: Some(format!("c{id}:9093")),
@@ -434,7 +428,6 @@ mod tests {
                         1  c1:9093  answers
                         2  c2:9093  no answer: refused
                         3  c3:9093  no answer: a\nb
-                        Start the voters that are down. Only if a majority is lost permanently, use `yakt recover`: see docs/lost-quorum.md.
         "#]]
         .assert_eq(&format_leaderless_quorum(&voters));
         voters[1].error = Some("it did not answer within 5s".to_owned());
@@ -444,10 +437,7 @@ mod tests {
                         1  c1:9093  answers
                         2  c2:9093  unknown: it did not answer within 5s
                         3  c3:9093  no answer: a\nb
-                        An unknown voter may be slow or down. Check its host and its link: see docs/troubleshoot.md.
         "#]]
         .assert_eq(&format_leaderless_quorum(&voters));
-        voters[1] = voter(2, None);
-        assert!(!format_leaderless_quorum(&voters).contains("recover"));
     }
 }

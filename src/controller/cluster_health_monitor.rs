@@ -19,6 +19,7 @@ use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, To
 use kafka_protocol::protocol::{Decodable, Encodable};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use self::event_reader::{read_events, read_registrant};
 use self::leader_searches::LeaderSearches;
@@ -33,10 +34,12 @@ use crate::feed::delayed_fetch::FetchServer;
 use crate::ids::{ApiKey, BrokerId, Epoch, METADATA_TOPIC, Offset};
 use crate::locks::lock;
 use crate::metrics::Metrics;
+use crate::observations::NodeObservations;
 use crate::rules::Caller;
 use crate::rules::client_endpoints::voter_address;
 use crate::rules::health::{
-    self, ClusterHealth, NodeCondition, NodeReport, PartitionProblems, RecentEvents,
+    self, ClusterHealth, EVIDENCE_WAIT_MS_MAX, FIRST_RESPONSE_WAIT_MS_MAX, HealthAssessment,
+    NodeCondition, NodeReport, PartitionProblems, ProblemKind, REPORT_AGE_MS_MAX, RecentEvents,
 };
 use crate::rules::policy::PolicyCache;
 use crate::settings::Settings;
@@ -50,19 +53,10 @@ pub const DESCRIBE_QUORUM_VERSION: i16 = 2;
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(5);
 /// How often a node looks for a reason to report before its time: a new finding, a new leader, or a broker that looks for the leader.
 const CHANGE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// A question about the health waits no longer than this for the first response of each voter.
-const CONFIRMATION_WAIT_MS_MAX: i64 = 1_000;
-/// A new leader expects the first heartbeat of each broker within this time. They are 2 s apart by default, and a broker may
-/// first ask a follower.
-pub(crate) const HEARTBEAT_WAIT_MS_MAX: i64 = 5_000;
-/// The leader expects the report of a voter within this time of its first response.
-const REPORT_WAIT_MS_MAX: i64 = 1_500;
-/// How often a question looks for this evidence.
-pub(crate) const CONFIRMATION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a question looks for evidence that is due.
+const CONFIRMATION_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Longest wait for the leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(4);
-/// A condition or a list that is older than this does not count any more.
-const AGE_MS_MAX: i64 = 20_000;
 /// Most nodes whose conditions are kept: far more than a quorum has.
 const NODES_MAX: usize = 100;
 
@@ -73,19 +67,12 @@ pub(crate) type ControllerVersions = BTreeMap<i32, String>;
 #[derive(Serialize, Deserialize)]
 pub(crate) struct HealthAnswer {
     #[serde(flatten)]
-    pub(crate) health: ClusterHealth,
+    pub(crate) assessment: HealthAssessment,
     #[serde(default)]
     pub(crate) versions: ControllerVersions,
     /// Without a leader, no response of Kafka's names the voters.
     #[serde(default)]
     pub(crate) voters: VoterAddresses,
-    /// Evidence is missing that is due in a moment, so the sender should ask again. The leader does not wait for it, because a
-    /// follower's forwarded requests would wait, too.
-    #[serde(default)]
-    pub(crate) is_provisional: bool,
-    /// Sentences about settings without effect and about denied clients, which are no problem of the cluster.
-    #[serde(default)]
-    pub(crate) notes: Vec<String>,
 }
 
 /// The host and port of each voter, by node id; `None`: the address is not known.
@@ -106,6 +93,7 @@ pub struct HealthMonitor {
     settings: Arc<Settings>,
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
+    observations: Arc<NodeObservations>,
     state: Arc<Mutex<HealthState>>,
     policy_cache: Arc<Mutex<PolicyCache>>,
     /// Set by [`Self::run`].
@@ -140,12 +128,11 @@ impl HealthState {
         now.ms_since(self.leader_since.get_or_insert((epoch, now)).1)
     }
 
-    /// Notes the voters that respond without a report, and returns those that have done so for too long.
-    fn note_unreported(&mut self, voters: Vec<BrokerId>, now: Ticks) -> Vec<BrokerId> {
+    /// Notes the voters that respond without a report, and returns for how long each has done so.
+    fn note_unreported(&mut self, voters: Vec<BrokerId>, now: Ticks) -> BTreeMap<BrokerId, i64> {
         let since = |id| (id, self.unreported_since.get(&id).copied().unwrap_or(now));
         self.unreported_since = voters.into_iter().map(since).collect();
-        let unreported = self.unreported_since.iter();
-        unreported.filter(|(_, since)| now.ms_since(**since) > AGE_MS_MAX).map(|it| *it.0).collect()
+        self.unreported_since.iter().map(|(id, since)| (*id, now.ms_since(*since))).collect()
     }
 }
 
@@ -171,6 +158,7 @@ impl HealthMonitor {
             fetch_server,
             settings,
             clock,
+            observations: Arc::clone(metrics.node_observations()),
             metrics,
             state: Arc::default(),
             policy_cache: Arc::default(),
@@ -217,9 +205,9 @@ impl HealthMonitor {
         state: &Arc<PublishedState>,
         start: Offset,
     ) {
-        let logins = &self.metrics.broker_logins;
+        let logins = &self.observations.broker_logins;
         logins.remove_unregistered(|id| state.image.broker(id).is_some());
-        if !self.settings.authorizer_is_set {
+        if !self.settings.authorizer_is_set && !self.settings.authenticates() {
             return;
         }
         let brokers = state.image.brokers().filter(|it| it.registered_at >= start);
@@ -238,11 +226,11 @@ impl HealthMonitor {
             let leader_id = state_before.quorum.leader;
             let epoch = state_before.quorum.epoch;
             drop(state_before);
-            let finding_kinds = self.metrics.findings.kinds();
-            let (health, is_provisional) = self.ask_once(leader).await;
+            let finding_kinds = self.observations.findings.kinds();
+            let HealthAssessment { health, is_provisional, .. } = self.ask_once(leader).await;
             let is_provisional = is_provisional
-                || health.has_unconfirmed_controllers()
-                || health.problem("unconfirmed_brokers").is_some();
+                || health.problem(ProblemKind::UnconfirmedControllers).is_some()
+                || health.problem(ProblemKind::UnconfirmedBrokers).is_some();
             let received_at = self.clock.ticks();
             lock(&self.state).latest_health =
                 Some(ExchangedHealth { received_at, leader: leader_id, epoch, health });
@@ -255,7 +243,7 @@ impl HealthMonitor {
                     if has_new_fetches
                         || is_provisional
                         || (quorum.leader, quorum.epoch) != (leader_id, epoch)
-                        || self.metrics.findings.kinds() != finding_kinds
+                        || self.observations.findings.kinds() != finding_kinds
                     {
                         return;
                     }
@@ -267,17 +255,22 @@ impl HealthMonitor {
 
     /// The health of the cluster as the leader judges it, or as far as this node knows it if no leader answers.
     pub async fn ask(&self, leader: &LeaderRouter) -> ClusterHealth {
-        let started_at = self.clock.ticks();
+        self.assess(leader).await.health
+    }
+
+    /// The same with the claims and the remedies.
+    pub(crate) async fn assess(&self, leader: &LeaderRouter) -> HealthAssessment {
+        let started_at = Instant::now();
         loop {
-            let (health, is_provisional) = self.ask_once(leader).await;
-            let waited_ms = self.clock.ticks().ms_since(started_at);
-            let awaits_evidence = is_provisional && waited_ms < HEARTBEAT_WAIT_MS_MAX
-                || health.has_unconfirmed_controllers() && waited_ms < CONFIRMATION_WAIT_MS_MAX;
-            if !awaits_evidence {
-                return health;
+            let assessment = self.ask_once(leader).await;
+            if !wait_for_evidence(Some(&assessment), started_at).await {
+                return assessment;
             }
-            tokio::time::sleep(CONFIRMATION_CHECK_INTERVAL).await;
         }
+    }
+
+    pub(crate) fn observations(&self) -> &NodeObservations {
+        &self.observations
     }
 
     /// Gives the voters a moment to respond to a new leader before a client gets the health. A node that reports does not
@@ -295,28 +288,13 @@ impl HealthMonitor {
         quorum.active
             && quorum.voters.len() > responding_voters.count().max(1)
             && lock(&self.state).leading_ms(quorum.epoch, self.clock.ticks())
-                < CONFIRMATION_WAIT_MS_MAX
+                < FIRST_RESPONSE_WAIT_MS_MAX
     }
 
-    /// Whether this leader has just evaluated this health without evidence that is due in a moment.
-    fn is_provisional(&self, health: &ClusterHealth) -> bool {
-        let quorum = &self.current_state().quorum;
-        let now = self.clock.ticks();
-        let mut state = lock(&self.state);
-        let awaits_heartbeats = health.problem("unconfirmed_brokers").is_some()
-            && (!quorum.active || state.leading_ms(quorum.epoch, now) < HEARTBEAT_WAIT_MS_MAX);
-        awaits_heartbeats
-            || !health.is_complete && health.has_unconfirmed_controllers()
-            || state.unreported_since.values().any(|it| now.ms_since(*it) < REPORT_WAIT_MS_MAX)
-    }
-
-    /// The health, and whether it is [provisional](HealthAnswer::is_provisional).
-    async fn ask_once(&self, leader: &LeaderRouter) -> (ClusterHealth, bool) {
+    async fn ask_once(&self, leader: &LeaderRouter) -> HealthAssessment {
         let searching_brokers = std::mem::take(&mut *self.fetch_server.searching_brokers());
         if !leader.is_leader_remote() {
-            let health = self.run_evaluation(Self::evaluate).await;
-            let is_provisional = self.is_provisional(&health);
-            return (health, is_provisional);
+            return self.run_evaluation(|this| this.evaluate(false)).await;
         }
         let request = health_request(&NodeReport {
             has_answered_fetch: !searching_brokers.is_empty(),
@@ -337,18 +315,19 @@ impl HealthMonitor {
             }
         };
         let Ok(Ok(body)) = tokio::time::timeout(LEADER_TIMEOUT, response).await else {
-            let mut health = self.run_evaluation(Self::evaluate).await;
-            health.add_unreachable_leader();
-            return (health, false);
+            return self.run_evaluation(|this| this.evaluate(true)).await;
         };
-        match decode_health(body) {
-            Some(HealthAnswer { health, versions, is_provisional, .. }) => {
-                lock(&self.state).leader_versions = Some((self.clock.ticks(), versions));
-                (self.with_policy_problems(health), is_provisional)
-            }
-            // A leader of an older release sends none.
-            None => (self.run_evaluation(Self::evaluate).await, false),
+        // A leader of an older release sends no health, or knows no topic policies.
+        let Some(HealthAnswer { mut assessment, versions, .. }) = decode_health(body) else {
+            let mut assessment = self.run_evaluation(|this| this.evaluate(false)).await;
+            assessment.is_provisional = false;
+            return assessment;
+        };
+        lock(&self.state).leader_versions = Some((self.clock.ticks(), versions));
+        if assessment.claims.is_empty() {
+            self.add_policy_problems(&mut assessment.health);
         }
+        assessment
     }
 
     /// The brokers that have lately asked other nodes for the leader.
@@ -389,7 +368,7 @@ impl HealthMonitor {
 
     /// The result of the last exchange. If that is outdated, this node evaluates the health.
     pub fn latest(&self) -> ClusterHealth {
-        self.cached_cluster_health().unwrap_or_else(|| self.evaluate())
+        self.cached_cluster_health().unwrap_or_else(|| self.evaluate(false).health)
     }
 
     fn cached_cluster_health(&self) -> Option<ClusterHealth> {
@@ -399,7 +378,7 @@ impl HealthMonitor {
         let valid_health = state.latest_health.as_ref().filter(|latest_health| {
             (latest_health.leader, latest_health.epoch)
                 == (published_state.quorum.leader, published_state.quorum.epoch)
-                && ticks.ms_since(latest_health.received_at) <= AGE_MS_MAX
+                && ticks.ms_since(latest_health.received_at) <= REPORT_AGE_MS_MAX
                 && (latest_health.health.is_complete || !published_state.quorum.active)
         });
         valid_health.map(|latest_report| latest_report.health.clone())
@@ -416,7 +395,7 @@ impl HealthMonitor {
             let mut state = lock(&self.state);
             state
                 .node_conditions
-                .retain(|_, (received_at, _)| now.ms_since(*received_at) <= AGE_MS_MAX);
+                .retain(|_, (received_at, _)| now.ms_since(*received_at) <= REPORT_AGE_MS_MAX);
             state.leader_searches.remove_old(now);
             if state.node_conditions.len() < NODES_MAX {
                 let node_id = report.condition.node_id;
@@ -424,17 +403,13 @@ impl HealthMonitor {
                 state.node_conditions.insert(node_id, (now, report));
             }
         }
-        let mut health = self.evaluate();
+        let mut assessment = self.evaluate(false);
         let state = self.current_state();
         let view = view(&state, &self.settings, caller, 0);
-        let reports = self.current_reports(&state);
-        let mut notes = NodeReport::notes(&reports);
-        health.hide_from(&view, &mut notes);
-        notes.extend(NodeReport::claims(&reports, &state.image, false));
+        assessment.hide_from(&view);
         let ids = state.quorum.voters.iter().map(|voter| voter.id);
         let voters = ids.map(|id| (id.0, voter_address(&view, id))).collect();
-        let (versions, is_provisional) = (self.controller_versions(), self.is_provisional(&health));
-        let answer = HealthAnswer { health, versions, voters, is_provisional, notes };
+        let answer = HealthAnswer { assessment, versions: self.controller_versions(), voters };
         serde_json::to_vec(&answer).ok().map(Bytes::from)
     }
 
@@ -442,7 +417,7 @@ impl HealthMonitor {
     pub(crate) fn controller_versions(&self) -> ControllerVersions {
         let now = self.clock.ticks();
         let state = lock(&self.state);
-        let is_recent = |time: &Ticks| now.ms_since(*time) <= AGE_MS_MAX;
+        let is_recent = |time: &Ticks| now.ms_since(*time) <= REPORT_AGE_MS_MAX;
         let from_leader = state.leader_versions.clone().filter(|(time, _)| is_recent(time));
         let leader_time = from_leader.as_ref().map(|(time, _)| *time);
         let mut versions = from_leader.map(|(_, versions)| versions).unwrap_or_default();
@@ -460,6 +435,19 @@ impl HealthMonitor {
         published_state
             .for_users(self.clock.ticks(), self.settings.controller_quorum_fetch_timeout_ms)
     }
+}
+
+/// Pauses if a question that began at this time should be repeated after this answer, and returns whether it should.
+pub(crate) async fn wait_for_evidence(
+    answer: Option<&HealthAssessment>,
+    started_at: Instant,
+) -> bool {
+    let is_repeated = answer.is_some_and(|it| it.is_provisional)
+        && started_at.elapsed() < Duration::from_millis(EVIDENCE_WAIT_MS_MAX as u64);
+    if is_repeated {
+        tokio::time::sleep(CONFIRMATION_CHECK_INTERVAL).await;
+    }
+    is_repeated
 }
 
 /// A DescribeQuorum request that asks for the health of the cluster, too.
@@ -493,7 +481,7 @@ fn decode_health(mut body: Bytes) -> Option<HealthAnswer> {
 
 /// The health in a DescribeQuorum response. `None`: the node runs an older release.
 pub fn health_of(response: &DescribeQuorumResponse) -> Option<ClusterHealth> {
-    HealthAnswer::from_response(response).map(|answer| answer.health)
+    HealthAnswer::from_response(response).map(|answer| answer.assessment.health)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 
+use super::voter_change_origins::VoterChangeOrigins;
 use crate::controller::event_loop_metrics::ControllerMetrics;
 use crate::controller::mailbox::{
     BROKER_MAILBOX_MAX, ControllerHandle, DISCONNECTS_MAX, FETCHES_MAX, MAILBOX_MAX,
@@ -46,6 +47,7 @@ pub struct ControllerLoop {
     /// Without a sender, nothing asks brokers about their logs.
     replica_logs: watch::Receiver<Arc<ReplicaLogs>>,
     observers: Arc<Observers>,
+    voter_changes: VoterChangeOrigins,
     broker_files: Option<watch::Receiver<Arc<ReportedFiles>>>,
     /// Whether `QuorumController` was notified of diverged brokers.
     has_reported_divergence: bool,
@@ -94,6 +96,7 @@ impl ControllerLoop {
                 mutation_quotas: mutations,
                 replica_logs: watch::channel(Arc::default()).1,
                 observers: Arc::default(),
+                voter_changes: VoterChangeOrigins::default(),
                 broker_files: None,
                 has_reported_divergence: false,
                 loop_metrics,
@@ -106,13 +109,19 @@ impl ControllerLoop {
 
     /// Sets where metrics are recorded.
     pub fn with_metrics(mut self, metrics: Arc<Metrics>) -> Self {
-        self.loop_metrics.metrics = metrics;
+        self.loop_metrics = ControllerMetrics::new(metrics, Arc::clone(&self.clock));
         self
     }
 
     /// Sets the observers that report diverged brokers.
     pub fn with_observers(mut self, observers: Arc<Observers>) -> Self {
         self.observers = observers;
+        self
+    }
+
+    /// Lets the history name who has changed the voters.
+    pub(crate) fn with_voter_changes(mut self, origins: VoterChangeOrigins) -> Self {
+        self.voter_changes = origins;
         self
     }
 
@@ -262,7 +271,16 @@ impl ControllerLoop {
                 QuorumEvent::Outcome { ticket, outcome } => {
                     completed_proposal = Some((*ticket, *outcome))
                 }
+                QuorumEvent::Voters(voters) => {
+                    let old_voters = self.controller.ahead().map(|it| it.features().voters());
+                    if let Some(origin) =
+                        old_voters.and_then(|it| self.voter_changes.take(it, voters))
+                    {
+                        self.controller.set_voter_change_origin(origin);
+                    }
+                }
                 QuorumEvent::Following { .. } => {
+                    self.voter_changes.clear();
                     self.operator_log.clear();
                     *lock(&self.mutation_quotas) = QuotaBuckets::default();
                 }

@@ -16,7 +16,8 @@ use crate::ids::{ApiKey, BrokerId};
 use crate::image::Image;
 use crate::locks::lock;
 use crate::metrics::Metrics;
-use crate::metrics::refusals::{ClientIdentity, DeniedRequest};
+use crate::observations::NodeObservations;
+use crate::observations::refusals::{ClientIdentity, DeniedRequest};
 use crate::rules::LeaderSoftState;
 use crate::settings::listeners::join;
 use crate::text_escaping::escape_line;
@@ -27,6 +28,7 @@ const HOST_BYTES_MAX: usize = 253;
 
 pub(super) struct ControllerMetrics {
     pub(super) metrics: Arc<Metrics>,
+    observations: Arc<NodeObservations>,
     clock: Arc<dyn Clock>,
     /// Proposals in flight by ticket, with the time of each proposal.
     in_flight_proposals: VecDeque<(u64, Ticks)>,
@@ -39,6 +41,7 @@ impl ControllerMetrics {
     pub(super) fn new(metrics: Arc<Metrics>, clock: Arc<dyn Clock>) -> Self {
         let leaderless_since = Some(clock.ticks());
         Self {
+            observations: Arc::clone(metrics.node_observations()),
             metrics,
             clock,
             in_flight_proposals: VecDeque::new(),
@@ -64,6 +67,7 @@ impl ControllerMetrics {
         let is_creation = queued_request.source == ChangeSource::Kafka(ApiKey::CreateTopics);
         let caller = Arc::clone(&queued_request.caller);
         let metrics = Arc::clone(&self.metrics);
+        let observations = Arc::clone(&self.observations);
         let clock = Arc::clone(&self.clock);
         let reply = std::mem::replace(&mut queued_request.reply, Box::new(|_| {}));
         queued_request.reply = Box::new(move |mut response| {
@@ -81,32 +85,36 @@ impl ControllerMetrics {
             let client = || ClientIdentity::new(&caller.principal, &caller.host);
             match (broker, &response.result, addresses) {
                 (Some(broker), Ok(_), addresses) => {
-                    metrics.broker_logins.note_accepted(broker, client());
+                    observations.broker_logins.note_accepted(broker, client());
                     if addresses.is_some() {
-                        metrics.registration_accepted(broker);
+                        observations.refused_registrations.forget(broker);
                     }
                 }
                 (Some(broker), Err((refusal, _)), Some(addresses)) => match refusal.code {
                     ResponseError::NotController | ResponseError::RequestTimedOut => {}
                     ResponseError::ClusterAuthorizationFailed => {
                         let request = DeniedRequest { denied_at: clock.ticks(), end_offset };
-                        metrics.broker_logins.note_denied(broker, client(), request);
+                        observations.broker_logins.note_denied(broker, client(), request);
                     }
                     ResponseError::DuplicateBrokerRegistration => {
                         let reason = format!("{} {addresses}", refusal.text);
-                        metrics.registration_refused(broker, &reason, clock.ticks());
+                        observations.refused_registrations.note(broker, &reason, clock.ticks());
                     }
-                    _ => metrics.registration_refused(broker, &refusal.text, clock.ticks()),
+                    _ => observations.refused_registrations.note(
+                        broker,
+                        &refusal.text,
+                        clock.ticks(),
+                    ),
                 },
                 _ => {}
             }
             if is_creation && let Ok(body) = &response.result {
                 let broker_principal = || {
                     Some(&*caller.principal)
-                        .filter(|it| metrics.broker_logins.is_broker_principal(it))
+                        .filter(|it| observations.broker_logins.is_broker_principal(it))
                 };
                 for (topic, explanation) in refused_internal_topics(&**body, broker_principal) {
-                    if metrics.refused_topics.note(topic, explanation.clone(), clock.ticks()) {
+                    if observations.refused_topics.note(topic, explanation.clone(), clock.ticks()) {
                         tracing::warn!("an internal topic cannot be created. {explanation}");
                     }
                 }
@@ -119,9 +127,9 @@ impl ControllerMetrics {
     pub(super) fn record_heartbeats(&self, heartbeats: &[SeenHeartbeat], image: &Image) {
         let is_registered = |broker| image.broker(broker).is_some();
         for heartbeat in heartbeats.iter().filter(|heartbeat| is_registered(heartbeat.broker)) {
-            self.metrics.note_heartbeat(heartbeat.broker, heartbeat.at);
+            self.observations.note_heartbeat(heartbeat.broker, heartbeat.at);
         }
-        self.metrics.remove_unregistered(image.brokers().len(), is_registered);
+        self.observations.remove_unregistered(image.brokers().len(), is_registered);
     }
 
     /// Records for how long the metadata of the senders of these heartbeats has stood still.
@@ -130,7 +138,7 @@ impl ControllerMetrics {
         heartbeats: &[SeenHeartbeat],
         soft_state: &LeaderSoftState,
     ) {
-        let mut standstills = lock(&self.metrics.metadata_standstill_ms);
+        let mut standstills = lock(&self.observations.metadata_standstill_ms);
         for heartbeat in heartbeats {
             match soft_state.metadata_standstill_ms(heartbeat.broker) {
                 0 => standstills.remove(&heartbeat.broker),

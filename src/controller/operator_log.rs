@@ -166,7 +166,7 @@ impl OperatorLog {
         }
         let Proposal { ticket, epoch, run, batch, origins, after: image_after, .. } = proposal;
         let previous_proposal = self.last_proposal.replace((*epoch, *run, image_after.clone()));
-        if origins.iter().any(|(_, origin)| is_logged(origin.source)) {
+        if !batch.is_control() && origins.iter().any(|(_, origin)| is_logged(origin.source)) {
             let first_offset = batch.base_offset();
             let last_offset = batch.next_offset() - 1;
             let image_before = previous_proposal.filter(|last_proposal| {

@@ -45,10 +45,10 @@ pub use self::events_and_effects::{
 };
 use self::multi_batch_operations::{MultiBatchOperations, SLICES_IN_FLIGHT_MAX};
 use self::resync::Resync;
-use crate::controller::QuorumEvent;
 use crate::controller::batch_accumulator::BatchAccumulator;
 use crate::controller::refusal_log::RefusalLog;
 use crate::controller::task_schedule::TaskSchedule;
+use crate::controller::{QuorumEvent, RecordOrigin};
 use crate::ids::{BrokerId, Epoch, QuorumView};
 use crate::image::Image;
 use crate::records::Record;
@@ -119,6 +119,8 @@ struct LeaderState {
     requests_awaiting_logs: Vec<QueuedRequest>,
     /// When they are decided again.
     retry_awaiting_at: Ticks,
+    /// Who has asked for the voters that are not written yet.
+    voter_change_origin: Option<RecordOrigin>,
 }
 
 impl QuorumController {
@@ -177,6 +179,12 @@ impl QuorumController {
             replica_logs: None,
         };
         Self { node, leader: None }
+    }
+
+    pub(super) fn set_voter_change_origin(&mut self, origin: RecordOrigin) {
+        if let Some(leader) = &mut self.leader {
+            leader.voter_change_origin = Some(origin);
+        }
     }
 
     /// Sets what the next decisions know of the files of brokers.

@@ -1,7 +1,5 @@
 //! Liveness and readiness of this node.
 
-use std::sync::atomic::Ordering;
-
 use axum::extract::State;
 use axum::http::StatusCode;
 use serde::Serialize;
@@ -9,6 +7,7 @@ use utoipa::ToSchema;
 
 use super::HttpContext;
 use super::response::{HttpError, JsonReply};
+use crate::locks::lock;
 use crate::refusal;
 
 /// A node whose sync has been running for longer than this is not ready.
@@ -55,16 +54,16 @@ pub async fn is_ready(context: &HttpContext) -> bool {
 async fn check_readiness(context: &HttpContext) -> Result<(), HttpError> {
     let unready = |text: String| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text);
     let state = context.current_state();
-    let quorum = &state.quorum;
+    let (quorum, observed) = (&state.quorum, &context.health.observations().quorum);
     if state.is_transferred() {
         return Err(unready(refusal::quorum_handed_over().text.into_owned()));
     }
     if let Some(divergence) = &state.divergence
-        && !context.metrics.quorum.do_members_agree.load(Ordering::Relaxed)
+        && !lock(observed).do_members_agree
     {
         return Err(unready(format!("{divergence}.")));
     }
-    let sync_running_ms = context.metrics.quorum.sync_running_ms.get();
+    let sync_running_ms = lock(observed).sync_running_ms;
     if sync_running_ms > SYNC_RUNNING_MS_MAX {
         let seconds = sync_running_ms / 1_000;
         return Err(unready(format!(
@@ -88,7 +87,7 @@ async fn check_readiness(context: &HttpContext) -> Result<(), HttpError> {
             "This node is not a voter, although controller.quorum.voters names it.".to_owned(),
         ));
     }
-    if context.metrics.quorum.needs_vote.load(Ordering::Relaxed) && lacks_vote(context) {
+    if lock(observed).needs_vote && lacks_vote(context) {
         return Err(unready(
             "This node is not a voter: it is being added, or was removed.".to_owned(),
         ));

@@ -482,7 +482,12 @@ fn write_cluster_metrics(
         (label_pair("state", state), count as f64)
     });
     page.add_metric("yakt_brokers", "gauge", "Registered brokers, by state", brokers);
-    let problems = health::known_problems().map(|(name, severity)| {
+    let later_problems = health.problems.iter().filter(|it| {
+        health::ProblemKind::from_name(&it.name) == health::ProblemKind::OfLaterRelease
+    });
+    let mut kinds: Vec<(&str, _)> = health::known_problems().collect();
+    kinds.extend(later_problems.map(|problem| (&*problem.name, problem.severity)));
+    let problems = kinds.into_iter().map(|(name, severity)| {
         let active_problem = health.problems.iter().find(|problem| problem.name == name);
         let severity = label_pair("severity", severity.name());
         let labels = format!("{},{severity}", label_pair("name", name));

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
-use std::sync::atomic::AtomicBool;
 
 use super::{Gauge, Timer};
 
@@ -13,10 +12,6 @@ pub(crate) struct QuorumMetrics {
     pub(crate) sync_time: Timer,
     /// For how long the current sync has been running; 0 if there is none.
     pub(crate) sync_running_ms: Gauge,
-    /// Whether this node is ready only as a voter.
-    pub(crate) needs_vote: AtomicBool,
-    /// Whether this node has a leader, and no member has another log. That of any other node then leaves it ready.
-    pub(crate) do_members_agree: AtomicBool,
     /// The last round trip to each controller that has answered recently, in seconds, by node id.
     pub(crate) round_trip_seconds: Mutex<BTreeMap<u64, f64>>,
 }

@@ -15,7 +15,7 @@ use crate::feed::PublishedState;
 use crate::http::broker_configs::BrokerFileCache;
 use crate::ids::{BrokerId, ConfigResource};
 use crate::image::Image;
-use crate::metrics::node_findings::{FindingKind, NodeFindings};
+use crate::observations::node_findings::{FindingKind, NodeFindings};
 use crate::rules::configs::overridden_settings::OverriddenSetting;
 use crate::rules::configs::{ConfigLayers, Overrides, cluster_defaults, overrides};
 use crate::settings::Settings;

@@ -17,6 +17,7 @@ use crate::feed::delayed_fetch::FetchServer;
 use crate::feed::snapshot_file::SnapshotId;
 use crate::http::{self, HttpContext, HttpServer, SnapshotMaker};
 use crate::metrics::Metrics;
+use crate::observations::NodeObservations;
 use crate::refusal::{self, Refusal};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
@@ -37,8 +38,9 @@ pub(crate) async fn start_observer_http(
     published: watch::Receiver<Arc<PublishedState>>,
     settings: Arc<Settings>,
     clock: Arc<dyn Clock>,
-    metrics: Arc<Metrics>,
+    observations: Arc<NodeObservations>,
 ) -> anyhow::Result<HttpServer> {
+    let metrics = Arc::new(Metrics::default().with_shared(observations, Arc::default()));
     let ports = http::bind(&settings).await?;
     let https = ConnectionSecurity::load(&settings)?.web();
     let (leader, mailbox) =

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
+use kafka_protocol::messages::{
+    AddRaftVoterRequest, DescribeQuorumRequest, DescribeQuorumResponse, RemoveRaftVoterRequest,
+};
 use tokio::sync::watch;
 
 use crate::api::{AnyResponse, ApiResult, ReadRequest};
@@ -11,13 +13,14 @@ use crate::controller::cluster_health_monitor::{HEALTH_TAG, HealthMonitor};
 use crate::controller::forwarded_request_codec::CHANGE_KEY;
 use crate::controller::leader_router::{AsyncApiHandler, KafkaRequest, LeaderRouter};
 use crate::controller::read_context::view;
+use crate::controller::voter_change_origins::{RequestedVoterChange, VoterChangeOrigins};
 use crate::controller::voter_requests::VoterRequests;
-use crate::controller::{BoxedFuture, RaftClient};
+use crate::controller::{BoxedFuture, ChangeSource, RaftClient, request_origin};
 use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
 use crate::feed::snapshot_file::SnapshotId;
 use crate::http::SnapshotMaker;
-use crate::ids::{ApiKey, QuorumView};
+use crate::ids::{ApiKey, BrokerId, QuorumView, Uuid};
 use crate::quorum::Quorum;
 use crate::refusal::{self, Refusal};
 use crate::rules::ReadContext;
@@ -32,6 +35,7 @@ pub(super) struct QuorumApi {
     pub(super) state_receiver: watch::Receiver<Arc<PublishedState>>,
     pub(super) settings: Arc<Settings>,
     pub(super) health_monitor: Arc<HealthMonitor>,
+    pub(super) voter_changes: VoterChangeOrigins,
 }
 
 impl AsyncApiHandler for QuorumApi {
@@ -54,8 +58,30 @@ impl QuorumApi {
             ApiKey::DescribeQuorum => {
                 Box::new(self.describe_quorum(&kafka_request, &published_state).await?)
             }
-            ApiKey::AddRaftVoter => Box::new(voters.add(&kafka_request.request()?).await),
-            ApiKey::RemoveRaftVoter => Box::new(voters.remove(&kafka_request.request()?).await),
+            ApiKey::AddRaftVoter => {
+                let request: AddRaftVoterRequest = kafka_request.request()?;
+                let change =
+                    self.begin_change(&kafka_request, request.voter_id, request.voter_directory_id);
+                let response = voters.add(&request).await;
+                self.voter_changes.end(
+                    &change,
+                    response.error_code,
+                    response.error_message.as_deref(),
+                );
+                Box::new(response)
+            }
+            ApiKey::RemoveRaftVoter => {
+                let request: RemoveRaftVoterRequest = kafka_request.request()?;
+                let change =
+                    self.begin_change(&kafka_request, request.voter_id, request.voter_directory_id);
+                let response = voters.remove(&request).await;
+                self.voter_changes.end(
+                    &change,
+                    response.error_code,
+                    response.error_message.as_deref(),
+                );
+                Box::new(response)
+            }
             ApiKey::UpdateRaftVoter => Box::new(voters.update(&kafka_request.request()?).await),
             _ => return None,
         };
@@ -64,6 +90,21 @@ impl QuorumApi {
         } else {
             Err((refusal::not_controller(published_state.quorum.leader), response))
         })
+    }
+
+    fn begin_change(
+        &self,
+        request: &KafkaRequest,
+        id: i32,
+        directory: Uuid,
+    ) -> RequestedVoterChange {
+        let change = RequestedVoterChange {
+            voter: (BrokerId(id), directory),
+            is_added: request.api == ApiKey::AddRaftVoter,
+            origin: request_origin(&request.caller, ChangeSource::Kafka(request.api)),
+        };
+        self.voter_changes.begin(&change);
+        change
     }
 
     /// Raft knows the positions of the voters. Those of the observers come from their Fetch requests.

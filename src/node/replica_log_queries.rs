@@ -18,7 +18,7 @@ use crate::environment::spawn_blocking;
 use crate::feed::PublishedState;
 use crate::ids::{BrokerId, Offset};
 use crate::image::Image;
-use crate::metrics::Metrics;
+use crate::observations::NodeObservations;
 use crate::rules::replica_logs::isr_history::IsrHistory;
 use crate::rules::replica_logs::{LogQuery, QueryResult, ReplicaLogs};
 use crate::settings::Settings;
@@ -46,7 +46,7 @@ pub(super) struct ReplicaLogQueries {
     connector: BrokerConnector,
     published: watch::Receiver<Arc<PublishedState>>,
     clock: Arc<dyn Clock>,
-    metrics: Arc<Metrics>,
+    observations: Arc<NodeObservations>,
     logs: watch::Sender<Arc<ReplicaLogs>>,
 }
 
@@ -59,13 +59,13 @@ impl ReplicaLogQueries {
         settings: &Arc<Settings>,
         published: watch::Receiver<Arc<PublishedState>>,
         clock: &Arc<dyn Clock>,
-        metrics: &Arc<Metrics>,
+        observations: &Arc<NodeObservations>,
     ) -> Option<(Self, watch::Receiver<Arc<ReplicaLogs>>)> {
         let connector =
             BrokerConnector::from_settings(settings).filter(|_| settings.compares_logs())?;
         let (logs, receiver) = watch::channel(Arc::default());
-        let (clock, metrics) = (Arc::clone(clock), Arc::clone(metrics));
-        Some((Self { connector, published, clock, metrics, logs }, receiver))
+        let (clock, observations) = (Arc::clone(clock), Arc::clone(observations));
+        Some((Self { connector, published, clock, observations, logs }, receiver))
     }
 
     /// Runs as long as the node does.
@@ -168,7 +168,7 @@ impl ReplicaLogQueries {
                 let search = queue.run(move || update_history(&state, &known_history));
                 if let Ok(Some((mut history, has_changed))) = search.await {
                     let has_new_ends =
-                        history.set_ended_processes(self.metrics.ended_processes.all());
+                        history.set_ended_processes(self.observations.ended_processes.all());
                     self.logs.send_if_modified(|logs| {
                         Arc::make_mut(logs).history = Arc::new(history);
                         has_changed || has_new_ends

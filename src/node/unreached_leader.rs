@@ -78,7 +78,7 @@ fn observe_brokers(
     let silence_ms_max = (context.settings.broker_session_timeout_ms / 2)
         .max(2 * context.settings.broker_heartbeat_interval_ms);
     let (ticks, now) = (context.clock.ticks(), context.clock.now());
-    let heartbeats = context.metrics.heartbeats();
+    let heartbeats = context.health.observations().heartbeats();
     let mut rows = context.feed.observer_rows(state.quorum.epoch);
     // A broker with a new disk has two rows, and the newer one counts.
     rows.sort_by_key(|row| row.last_fetch_ms);

@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use crate::http::HttpContext;
 use crate::ids::{BrokerId, Endpoint, Millis, Voter};
-use crate::metrics::node_findings::{FindingKind, NodeFindings};
+use crate::observations::node_findings::{FindingKind, NodeFindings};
 use crate::quorum::Quorum;
 
 /// The pause between two rounds. An address that is new or has failed is checked in each.
@@ -35,7 +35,7 @@ struct AddressChecks {
 
 /// Runs until the node stops.
 pub(super) async fn check_voter_addresses(quorum: Quorum, context: HttpContext) {
-    let findings = &context.metrics.findings;
+    let findings = &context.health.observations().findings;
     let mut checks: BTreeMap<BrokerId, AddressChecks> = BTreeMap::new();
     loop {
         sleep(ROUND_INTERVAL).await;

@@ -152,6 +152,8 @@ struct Inner {
     /// The leader to which this node cannot connect.
     unreachable_leader: Mutex<Option<u64>>,
     peers: Mutex<BTreeMap<ReplicaKey, PeerLog>>,
+    /// How long the last comparison with the known servers has taken, and when the running one has begun.
+    comparison_times: Mutex<(Duration, Option<Instant>)>,
 }
 
 /// This node's log, as published.
@@ -316,11 +318,23 @@ impl Divergence {
         })
     }
 
-    /// Removes controllers that have stopped.
+    /// Runs a comparison with the known servers. Its slowest server delays the next request to all of them.
+    pub(super) async fn time_comparison<T>(&self, comparison: impl Future<Output = T>) -> T {
+        let started_at = Instant::now();
+        lock(&self.0.comparison_times).1 = Some(started_at);
+        let result = comparison.await;
+        *lock(&self.0.comparison_times) = (started_at.elapsed(), None);
+        result
+    }
+
+    /// Removes controllers that have stopped. The time of the comparisons does not count as their silence.
     pub(super) fn remove_stopped_peers(&self) {
+        let (last_time, started_at) = *lock(&self.0.comparison_times);
+        let time_limit =
+            PEER_TIMEOUT + last_time + started_at.map_or(Duration::ZERO, |it| it.elapsed());
         let mut peers = lock(&self.0.peers);
         let stopped: Vec<_> =
-            peers.extract_if(.., |_, peer| peer.last_contact.elapsed() > PEER_TIMEOUT).collect();
+            peers.extract_if(.., |_, peer| peer.last_contact.elapsed() > time_limit).collect();
         for (key, _) in stopped.iter().filter(|(_, peer)| peer.relation == Relation::Diverged) {
             let node = key.node_id;
             tracing::info!("controller {node}, which has a diverged metadata log, has stopped");
@@ -427,6 +441,22 @@ mod tests {
         published_state.log =
             MetadataLog::without_records(published_state.image.end_offset(), starts);
         published_state
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn other_log_is_not_forgotten_during_a_slow_comparison() {
+        let (divergence, ..) = node_with_log(1, &[(1, 1)]);
+        let (_, peer, _) = node_with_log(2, &[(2, 1)]);
+        let is_known_after = async |seconds| {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            divergence.remove_stopped_peers();
+            divergence.is_node_diverged(2, Uuid::nil())
+        };
+        divergence.mark_diverged(peer, None);
+        assert!(divergence.time_comparison(is_known_after(14)).await);
+        assert!(is_known_after(3).await);
+        assert!(divergence.time_comparison(is_known_after(14)).await);
+        assert!(!is_known_after(3).await, "it has not answered the second comparison");
     }
 
     fn node_with_log(id: u64, epochs: &[(Epoch, Offset)]) -> (Divergence, ReplicaKey, Publisher) {

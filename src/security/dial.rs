@@ -34,6 +34,11 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 #[error("it accepts connections but does not answer")]
 pub(crate) struct HandshakeTimeout;
 
+/// TLS or the login has failed at this address, for a reason that one side has given.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} refuses this node")]
+pub(crate) struct HandshakeRejection(String);
+
 /// The connection has ended during the TLS handshake.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
@@ -78,12 +83,11 @@ pub(super) async fn connect_and_authenticate(
     let step_timeout = connect_timeout.max(STEP_TIMEOUT);
     let stream = authenticate_stream(security, host, socket, login, step_timeout).await;
     stream.map_err(|error| {
-        let outcome = if is_interruption(&error) {
-            "did not complete the handshake"
+        if is_interruption(&error) {
+            error.context(format!("{} did not complete the handshake", join(host, *port)))
         } else {
-            "refuses this node"
-        };
-        error.context(format!("{} {outcome}", join(host, *port)))
+            error.context(HandshakeRejection(join(host, *port)))
+        }
     })
 }
 

@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::environment;
 use crate::locks::lock;
-use crate::metrics::node_findings::{FindingKind, NodeFindings};
+use crate::observations::node_findings::{FindingKind, NodeFindings};
 
 /// A watched name is resolved again after this time.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);

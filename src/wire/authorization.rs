@@ -19,7 +19,7 @@ use crate::controller::read_context::view;
 use crate::feed::{PublishedState, fetch};
 use crate::ids::ApiKey;
 use crate::metrics::CloseReason;
-use crate::metrics::refusals::{ClientIdentity, DeniedRequest};
+use crate::observations::refusals::{ClientIdentity, DeniedRequest};
 use crate::refusal::Refusal;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 
@@ -169,6 +169,6 @@ fn note_denied_broker(context: &WireContext, state: &PublishedState, kafka_reque
             denied_at: context.clock.ticks(),
             end_offset: state.image.end_offset(),
         };
-        context.metrics.broker_logins.note_denied(broker, client, fetch);
+        context.observations().broker_logins.note_denied(broker, client, fetch);
     }
 }

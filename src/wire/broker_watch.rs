@@ -159,7 +159,7 @@ impl BrokerWatch {
             );
         };
         lock(&self.connections).set_listeners(broker, epoch, listeners.clone());
-        self.context.metrics.broker_listeners.note(broker, epoch, None);
+        self.context.observations().broker_listeners.note(broker, epoch, None);
         let (sender, replacement_signal) = oneshot::channel();
         lock(&self.idle_connections).insert(broker, sender);
         let mut byte = [0];
@@ -184,7 +184,7 @@ impl BrokerWatch {
     ) {
         sleep(PROBE_DELAYS.iter().sum()).await;
         if probe_listeners(listeners).await == Some(ProbeResult::Refused) {
-            self.context.metrics.ended_processes.note(broker, epoch);
+            self.context.observations().ended_processes.note(broker, epoch);
         }
     }
 
@@ -195,7 +195,7 @@ impl BrokerWatch {
         epoch: BrokerEpoch,
         listeners: &[SocketAddr],
     ) {
-        let known_listeners = &self.context.metrics.broker_listeners;
+        let known_listeners = &self.context.observations().broker_listeners;
         if !known_listeners.have_accepted(broker, epoch) {
             return;
         }

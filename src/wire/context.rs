@@ -11,6 +11,7 @@ use crate::controller::leader_router::{AsyncApiHandler, LeaderRouter};
 use crate::controller::read_context;
 use crate::feed::PublishedState;
 use crate::metrics::Metrics;
+use crate::observations::NodeObservations;
 use crate::rules::ReadContext;
 use crate::settings::Settings;
 use crate::time_and_random::Clock;
@@ -32,6 +33,13 @@ pub struct WireContext {
     pub clock: Arc<dyn Clock>,
     /// The metrics.
     pub metrics: Arc<Metrics>,
+}
+
+impl WireContext {
+    /// Where connections note what they see of brokers.
+    pub(super) fn observations(&self) -> &Arc<NodeObservations> {
+        self.metrics.node_observations()
+    }
 }
 
 /// The context of a read for this request.

@@ -73,12 +73,15 @@ impl Dispatcher {
                 .yakt_crash_detection_enable
                 .then(|| BrokerWatch::new(context.clone())),
             controller_access: ControllerAccess::new(security.name_resolver().clone()),
+            rejections: RejectionLog::new(
+                Arc::clone(context.observations()),
+                Arc::clone(&context.clock),
+            ),
             context,
             security,
             logins,
             budget,
             frame_bytes_max: frame_bytes_max.unwrap_or(FRAME_BYTES_MAX).max(PEER_FRAME_BYTES_MAX),
-            rejections: RejectionLog::default(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Logs refused clients, once for each client and reason.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use kafka_protocol::error::ResponseError;
 
@@ -9,9 +9,11 @@ use crate::api::{self, ApiFlag};
 use crate::controller::refusal_log::RefusalLog;
 use crate::ids::ApiKey;
 use crate::locks::lock;
+use crate::observations::NodeObservations;
 use crate::refusal::Refusal;
 use crate::rules::Caller;
 use crate::settings::Settings;
+use crate::time_and_random::Clock;
 
 use super::outcome::RequestOutcome;
 use super::pending_request::PendingRequest;
@@ -31,9 +33,15 @@ pub struct RejectionLog {
     failed_authentications: Mutex<RefusalLog<String>>,
     /// Principals that were accepted as controllers.
     controller_principals: Mutex<BTreeSet<String>>,
+    /// Failed authentications are evidence for the health, too.
+    evidence: Option<(Arc<NodeObservations>, Arc<dyn Clock>)>,
 }
 
 impl RejectionLog {
+    pub(super) fn new(observations: Arc<NodeObservations>, clock: Arc<dyn Clock>) -> Self {
+        Self { evidence: Some((observations, clock)), ..Self::default() }
+    }
+
     /// Logs a refused request once.
     pub(super) fn log_refusal(
         &self,
@@ -64,6 +72,9 @@ impl RejectionLog {
     /// Logs a failed authentication once.
     pub(super) fn log_failed_authentication(&self, session: &ClientSession, reason: &str) {
         let Caller { host, listener, .. } = session.identity();
+        if let Some((observations, clock)) = &self.evidence {
+            observations.failed_logins.note(host, clock.ticks());
+        }
         let refusal = Refusal::new(ResponseError::SaslAuthenticationFailed, reason.to_owned());
         let description = format_args!("a client at {host} by listener {listener}");
         let api = ApiKey::SaslAuthenticate as i16;

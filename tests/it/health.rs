@@ -112,6 +112,7 @@ fn status_without_a_leader_says_which_voters_answer() {
     let node = nodes.pop().unwrap();
     nodes.into_iter().for_each(Node::kill);
     node.wait_for_response_text("/v1/quorum", r#""leader":null"#);
+    node.wait_for_response_text("/v1/health", "recover_quorum");
     let http = format!("http://{}", node.banner_value("HTTP").trim_start_matches("http://"));
     for address in [node.kafka_address(), &http] {
         let status = |extra_args: &[&str]| {
@@ -190,7 +191,7 @@ fn new_leader_names_the_isolated_leader_and_the_broker_of_another_cluster() {
     nodes.remove(0).kill();
     assert_eq!(wait_for_problem(&nodes[0], "isolated_leaders")["objects"], json!(["101"]));
     let hint = wait_for_problem(&nodes[0], "under_replicated_partitions")["hint"].clone();
-    assert!(hint.as_str().unwrap().contains("Broker 101 runs, but is at fault"), "{hint}");
+    assert!(hint.as_str().unwrap().contains("Broker 101 has a problem of its own"), "{hint}");
     let series = r#"yakt_broker_problems{broker="101",name="isolated_leaders"} 1"#;
     nodes[1].wait_for_response_text("/metrics", series);
 }

@@ -38,6 +38,7 @@ mod policy;
 mod quorum;
 mod recover;
 mod released;
+mod remedies;
 mod replay;
 mod requests;
 mod schemas;

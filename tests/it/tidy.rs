@@ -18,6 +18,7 @@ const BASE_MODULES: &[&str] = &[
     "refusal",
     "settings",
     "locks",
+    "observations",
     "metrics",
     "sockets",
 ];
@@ -118,6 +119,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("refusal", &[]),
     ("settings", &["files"]),
     ("locks", &[]),
+    ("observations", &[]),
     ("metrics", &[]),
     ("sockets", &[]),
     ("files", &[]),
@@ -386,6 +388,37 @@ fn whole_files_are_read_with_a_size_limit() {
         violations.extend(lines.map(|line| format!("{}: {}", file.display(), line.trim())));
     }
     assert!(violations.is_empty(), "use files::read_small_file: {violations:#?}");
+}
+
+/// The only reads of `Metrics` beside its own page. Released types take the observations inside their metrics, and released
+/// programs report four conditions of a node by its gauges.
+const READS_OF_METRICS: &[(&str, &str)] = &[
+    ("controller/cluster_health_monitor.rs", "node_observations"),
+    ("controller/event_loop_metrics.rs", "node_observations"),
+    ("wire/context.rs", "node_observations"),
+    ("controller/cluster_health_monitor/local_evaluation.rs", "disk_free_bytes.get"),
+    ("controller/cluster_health_monitor/local_evaluation.rs", "disk_size_bytes.get"),
+    ("controller/cluster_health_monitor/local_evaluation.rs", "certificate_ends_ms.get"),
+    ("controller/cluster_health_monitor/local_evaluation.rs", "old_controllers_active.get"),
+];
+
+#[test]
+fn no_decision_reads_metrics() {
+    let getters = r"get|count|\w+_ms|heartbeats|refused_brokers|policy_violations|connections_closed|logins_failed|node_observations";
+    let pattern = format!(r"(?-u)metrics(?:\(\))?\.((?:\w+(?:\(\w*\))?\.)*(?:{getters}))\(");
+    let (pattern, mut reads) = (regex::Regex::new(&pattern).unwrap(), BTreeSet::new());
+    for file in source_files().into_iter().filter(|file| !is_test_code(file)) {
+        let name = file.strip_prefix(repository_root().join("src")).unwrap().display().to_string();
+        let text = strip_test_modules(&read_file(&file));
+        // In files that use openraft, `metrics` is its name for the state of Raft.
+        if !name.starts_with("http/metrics_page") && !uses_import(&text, "openraft") {
+            let code: String = text.split_whitespace().collect();
+            reads.extend(pattern.captures_iter(&code).map(|it| (name.clone(), it[1].to_owned())));
+        }
+    }
+    let allowed =
+        READS_OF_METRICS.iter().map(|(file, read)| ((*file).to_owned(), (*read).to_owned()));
+    assert_eq!(reads, allowed.collect(), "evidence belongs in `observations`");
 }
 
 /// Type names that identify several types, with the reason.

@@ -34,7 +34,7 @@ def alerts() -> set[str]:
 
 def problems() -> set[str]:
     source = (REPOSITORY / "src" / "rules" / "health" / "problem_kinds.rs").read_text()
-    return set(re.findall(r'problem_kind\(\s*"(\w+)"', source))
+    return set(re.findall(r'"(\w+)", (?:Critical|Warning),', source))
 
 
 def names_in_column(text: str, column: int) -> set[str]:
@@ -63,7 +63,7 @@ def main() -> None:
         f"src/{file}: {text}: it has no row" for text, file in logged.items() if not any(has(text, it) for it in listed)
     ]
     failures += [f"{row}: src has no such message" for row in listed if not has(known, row)]
-    failures += differences(PAGE, names_in_column(PAGE.read_text().split("\n## Problems\n")[1], 1), problems())
+    failures += differences(PAGE, names_in_column(PAGE.read_text().split("\n## Problems\n")[1].split("\n#")[0], 1), problems())
     failures += differences(INDEX, names_in_column(INDEX.read_text(), 2), (problems() | alerts()) - {GENERAL_ALERT})
     for it in failures:
         print(it)

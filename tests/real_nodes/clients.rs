@@ -107,7 +107,7 @@ impl Clients {
     /// The health as this node judges it.
     pub(super) fn status(&self, node: Host) -> JoinHandle<Option<Option<ClusterHealth>>> {
         self.send(node, DESCRIBE_QUORUM_VERSION, describe_quorum(None), |response| {
-            HealthAnswer::from_response(&response).map(|answer| answer.health)
+            HealthAnswer::from_response(&response).map(|answer| answer.assessment.health)
         })
     }
 

@@ -4,6 +4,7 @@
 
 mod broker_access;
 mod broker_probe;
+mod cluster_state;
 mod named_files;
 mod stored_settings;
 
@@ -133,6 +134,13 @@ pub async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Finding> {
         if pid.is_some() {
             controllers.extend(own_addresses(settings));
         }
+        Box::pin(cluster_state::check_cluster(
+            &mut findings,
+            &security,
+            &controllers,
+            pid.map(|_| settings.node_id),
+        ))
+        .await;
         // The node of a new cluster has no metadata and no brokers to check.
         let cluster = if controllers.is_empty() && meta_properties.is_none() {
             None
@@ -369,6 +377,14 @@ async fn check_host_names(findings: &mut Findings, settings: &Settings) {
         settings.controller_quorum_bootstrap_servers.iter().map(|(host, port)| (host, *port));
     let quorum_hosts: Vec<_> = voters.chain(servers).collect();
     let is_alone = quorum_hosts.iter().all(|(host, _)| is_loopback(host));
+    if !is_alone
+        && settings
+            .listeners
+            .iter()
+            .all(|it| it.host.parse().is_ok_and(|it: IpAddr| it.is_loopback()))
+    {
+        findings.add_warning(CATEGORY, "all listeners are on loopback, where other hosts cannot reach them: remove the host from listeners");
+    }
     let listeners = settings.listeners.iter().chain(&settings.advertised_listeners);
     let listeners = listeners
         .filter(|listener| !listener.is_wildcard())

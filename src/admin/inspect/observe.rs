@@ -24,7 +24,7 @@ use anyhow::{Context, Result};
 pub(crate) use self::observer_directory::ObserverDirectory;
 use self::quorum_follower::NoLeader;
 pub(crate) use self::quorum_follower::QuorumFollower;
-use super::status::{ClusterStatus, QuorumStatus, VoterStatus};
+use super::status::{ClusterStatus, QuorumStatus, StatusDetails, VoterStatus};
 use crate::client::kafka_client::{BootstrapControllers, read_properties};
 use crate::client::quorum_description::{HostAndPort, voter_address};
 use crate::controller::leader_router::LeaderRouter;
@@ -33,11 +33,10 @@ use crate::feed::PublishedState;
 use crate::ids::{NO_BROKER, Voter};
 use crate::image::Image;
 use crate::locks::lock;
-use crate::metrics::observer_report::ObserverReport;
 use crate::node::observer::start_read_only_router;
 use crate::rules::Caller;
 use crate::rules::configs::MIN_INSYNC_REPLICAS;
-use crate::rules::health::{self, ClusterCondition};
+use crate::rules::health::{self, ClusterCondition, HealthEvidence};
 use crate::settings::listeners::join;
 use crate::settings::{LOG_COMPARISON_KEY, Settings};
 
@@ -114,7 +113,7 @@ fn follower_after_last_state(controllers: &BootstrapControllers) -> Box<QuorumFo
 /// The status of a cluster from its log. Without a leader, only that is known.
 pub(super) async fn status_from_log(
     controllers: &BootstrapControllers,
-) -> Result<(ClusterStatus, ObserverReport)> {
+) -> Result<(ClusterStatus, StatusDetails)> {
     let mut follower = follower_after_last_state(controllers);
     let result = follower.catch_up().await;
     if result.is_ok() {
@@ -124,14 +123,16 @@ pub(super) async fn status_from_log(
     let cluster_id = controllers.cluster_id_if_allowed().await.ok().flatten();
     let cluster_id = cluster_id.unwrap_or_else(|| UNKNOWN_CLUSTER_ID.to_owned());
     let status = ClusterStatus { cluster_id, ..ClusterStatus::default() };
+    let details = StatusDetails { observer: Some(report.clone()), ..StatusDetails::default() };
     match result {
-        Err(error) if error.is::<NoLeader>() => return Ok((status.with_health(None), report)),
+        Err(error) if error.is::<NoLeader>() => return Ok(status.with_assessment(None, details)),
         result => result?,
     }
     let now = report.confirmed_at.context("the leader has not confirmed the state")?;
     let settings = command_settings()?;
-    let health = health::evaluate(&ClusterCondition {
-        view: view(&state, &settings, &Caller::internal(), 0),
+    let caller = Caller::internal();
+    let cluster = ClusterCondition {
+        view: view(&state, &settings, &caller, 0),
         replicas: &state.quorum.replicas,
         diverged_brokers: &[],
         refused_brokers: &[],
@@ -139,7 +140,8 @@ pub(super) async fn status_from_log(
         nodes: &[],
         now,
         leading_ms: report.leading_ms(now),
-    });
+    };
+    let assessment = health::assess(&HealthEvidence::of(&cluster, None));
     let counts = state.image.counts();
     let status = ClusterStatus {
         quorum: quorum_status(&state),
@@ -148,10 +150,9 @@ pub(super) async fn status_from_log(
         partitions: counts.partitions,
         leaderless: counts.leaderless,
         under_replicated: counts.under_replicated,
-        health,
         ..status
     };
-    Ok((status, report))
+    Ok(status.with_assessment(Some(assessment), details))
 }
 
 fn quorum_status(state: &PublishedState) -> Option<QuorumStatus> {

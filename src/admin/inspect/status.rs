@@ -1,7 +1,6 @@
 //! The state of a cluster, as its controllers describe it.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
@@ -13,7 +12,7 @@ use kafka_protocol::messages::{
     DescribeClusterRequest, DescribeQuorumResponse, DescribeTopicPartitionsRequest,
 };
 use serde_json::Value;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout_at};
 
 use super::observe::status_from_log;
 use super::probe_voters::PROBE_TIMEOUT;
@@ -21,12 +20,14 @@ use crate::api::{COUNTS_TAG, decode_counts};
 use crate::client::http_client::{HttpClient, HttpStatusError};
 use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
 use crate::controller::cluster_health_monitor::{
-    self, CONFIRMATION_CHECK_INTERVAL, ControllerVersions, DESCRIBE_QUORUM_VERSION, HEALTH_TAG,
-    HEARTBEAT_WAIT_MS_MAX, HealthAnswer, VoterAddresses,
+    self, ControllerVersions, DESCRIBE_QUORUM_VERSION, HEALTH_TAG, HealthAnswer, VoterAddresses,
+    wait_for_evidence,
 };
 use crate::ids::{BrokerId, Epoch, Millis, NO_BROKER, Offset};
-use crate::metrics::observer_report::ObserverReport;
-use crate::rules::health::ClusterHealth;
+use crate::observations::observer_report::ObserverReport;
+use crate::rules::health::{
+    AdvisedRemedy, ClusterHealth, HealthAssessment, JudgedClaim, ProblemKind, RemedyAction,
+};
 use crate::security::ConnectionSecurity;
 use crate::settings::listeners::join;
 
@@ -100,8 +101,16 @@ pub(crate) struct StatusDetails {
     pub(crate) versions: ControllerVersions,
     /// Releases before 0.3.0 tell them only over HTTP.
     pub(crate) voters: VoterAddresses,
-    /// Sentences about settings without effect and about denied clients. HTTP does not have them.
+    pub(crate) claims: Vec<JudgedClaim>,
+    pub(crate) remedies: Vec<AdvisedRemedy>,
     pub(crate) notes: Vec<String>,
+}
+
+impl StatusDetails {
+    /// Whether the node has no log of its own to judge the quorum by, and knows one that has.
+    fn refers_to_other_node(&self) -> bool {
+        self.remedies.iter().any(|it| it.action == RemedyAction::AskController.name())
+    }
 }
 
 /// Asks these controllers for the state of the cluster.
@@ -113,50 +122,73 @@ pub async fn status(controllers: &BootstrapControllers) -> Result<ClusterStatus>
 pub(crate) async fn status_with_details(
     controllers: &BootstrapControllers,
 ) -> Result<(ClusterStatus, StatusDetails)> {
+    match Box::pin(status_from_yakt(controllers)).await? {
+        Some(status) => Ok(status),
+        None => Box::pin(status_from_log(controllers)).await,
+    }
+}
+
+/// `None`: the controllers are Apache's.
+pub(super) async fn status_from_yakt(
+    controllers: &BootstrapControllers,
+) -> Result<Option<(ClusterStatus, StatusDetails)>> {
     let status = controllers.send_to_any_controller(async |mut client| {
         if client.is_apache_controller().await? {
             return Ok(None);
         }
         fetch_status(client, controllers).await.map(Some)
     });
-    if let Some((status, details)) = status.await? {
-        let other_view = Box::pin(status_with_leader(controllers, &status, &details.voters)).await;
-        return Ok(other_view.unwrap_or((status, details)));
-    }
-    let (status, report) = Box::pin(status_from_log(controllers)).await?;
-    Ok((status, StatusDetails { observer: Some(report), ..StatusDetails::default() }))
+    let Some((status, details)) = status.await? else { return Ok(None) };
+    let other_view = Box::pin(status_of_other_node(controllers, &status, &details)).await;
+    Ok(other_view.or(Some((status, details))))
 }
 
-/// The status from a controller that knows a leader, if this one has none: its node may only be cut off. The given addresses
-/// and the voters are asked at the same time.
-async fn status_with_leader(
+/// The status from a controller that knows a leader, if this one has none: its node may only be cut off. Otherwise a node with
+/// the log knows more than an empty one. The given addresses and the voters are asked at the same time.
+async fn status_of_other_node(
     controllers: &BootstrapControllers,
     status: &ClusterStatus,
-    voters: &VoterAddresses,
+    details: &StatusDetails,
 ) -> Option<(ClusterStatus, StatusDetails)> {
     // The leader of another metadata log is no answer to that problem.
-    if status.health.problem("no_leader").is_none()
-        || status.health.problem("diverged_controllers").is_some()
+    if status.health.problem(ProblemKind::NoLeader).is_none()
+        || status.health.problem(ProblemKind::DivergedControllers).is_some()
     {
         return None;
     }
     let servers: BTreeSet<_> =
-        controllers.servers.iter().chain(voters.values().flatten()).collect();
+        controllers.servers.iter().chain(details.voters.values().flatten()).collect();
     let attempts = servers.into_iter().map(|server| async move {
         let mut client = KafkaClient::connect(&controllers.security, server).await.ok()?;
         let (cluster_id, leader) = client.describe_cluster().await.ok()?;
-        (cluster_id == status.cluster_id && leader.is_some()).then_some(client)
+        (cluster_id == status.cluster_id).then_some((client, leader.is_some()))
     });
     let mut clients = attempts.collect::<FuturesUnordered<_>>().filter_map(std::future::ready);
-    let client = timeout(PROBE_TIMEOUT, clients.next()).await.ok()??;
-    fetch_status(client, controllers).await.ok()
+    let (deadline, mut leaderless_clients) = (Instant::now() + PROBE_TIMEOUT, Vec::new());
+    while let Ok(Some((client, has_leader))) = timeout_at(deadline, clients.next()).await {
+        if has_leader {
+            return fetch_status(client, controllers).await.ok();
+        }
+        leaderless_clients.extend(details.refers_to_other_node().then_some(client));
+    }
+    for client in leaderless_clients {
+        if let Ok(other) = fetch_status(client, controllers).await
+            && !other.1.refers_to_other_node()
+        {
+            return Some(other);
+        }
+    }
+    None
 }
 
-/// The details from the HTTP listener of one node.
-pub(crate) async fn details_over_http(client: &HttpClient) -> Result<StatusDetails> {
-    let mut cluster = client.request_json(Method::GET, "/v1/cluster").await?;
-    let observer = cluster.get_mut("observer").map(Value::take).map(serde_json::from_value);
-    let quorum = client.request_json(Method::GET, "/v1/quorum").await?;
+/// The state of the cluster from the HTTP listener of one node.
+pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
+    Ok(status_with_details_over_http(client).await?.0)
+}
+
+/// The details in the responses of `/v1/cluster` and `/v1/quorum`.
+fn parse_details(cluster: &Value, quorum: &Value) -> Result<StatusDetails> {
+    let observer = cluster.get("observer").cloned().map(serde_json::from_value);
     let version = |voter: &Value| {
         Some((i32::try_from(voter["id"].as_i64()?).ok()?, voter["version"].as_str()?.to_owned()))
     };
@@ -167,7 +199,7 @@ pub(crate) async fn details_over_http(client: &HttpClient) -> Result<StatusDetai
         observer: observer.transpose()?,
         versions: voters.clone().filter_map(version).collect(),
         voters: voters.filter_map(address).collect(),
-        notes: Vec::new(),
+        ..StatusDetails::default()
     })
 }
 
@@ -177,10 +209,12 @@ fn voter_endpoint(voter: &Value) -> Option<(String, u16)> {
     Some((endpoint["host"].as_str()?.to_owned(), endpoint["port"].as_u64()?.try_into().ok()?))
 }
 
-/// The same from the HTTP listener of one node.
-pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
+pub(crate) async fn status_with_details_over_http(
+    client: &HttpClient,
+) -> Result<(ClusterStatus, StatusDetails)> {
     let cluster = client.request_json(Method::GET, "/v1/cluster").await?;
     let quorum = client.request_json(Method::GET, "/v1/quorum").await?;
+    let details = parse_details(&cluster, &quorum)?;
     // A node or an observer without a log refuses lists, and its status says why it has none.
     let brokers = match cluster["metadata_version"] {
         Value::Null if cluster["brokers"] == 0 => Value::Null,
@@ -223,12 +257,15 @@ pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
         under_replicated: count("under_replicated_partitions")?,
         health: ClusterHealth::default(),
     };
-    Ok(status.with_health(health))
+    Ok(status.with_assessment(health, details))
 }
 
 /// `None`: the node runs a release without this route. A proxy can answer 404 too, so that is an error if the node is known to
 /// have the route.
-async fn health_over_http(client: &HttpClient, has_route: bool) -> Result<Option<ClusterHealth>> {
+async fn health_over_http(
+    client: &HttpClient,
+    has_route: bool,
+) -> Result<Option<HealthAssessment>> {
     let is_not_found = |error: &HttpStatusError| error.status == StatusCode::NOT_FOUND;
     match client.request_json(Method::GET, "/v1/health").await {
         Err(error) if !has_route && error.downcast_ref().is_some_and(is_not_found) => Ok(None),
@@ -237,14 +274,23 @@ async fn health_over_http(client: &HttpClient, has_route: bool) -> Result<Option
 }
 
 impl ClusterStatus {
+    /// Divides an assessment between this released type and its details.
+    pub(super) fn with_assessment(
+        self,
+        assessment: Option<HealthAssessment>,
+        details: StatusDetails,
+    ) -> (Self, StatusDetails) {
+        let Some(HealthAssessment { health, claims, remedies, notes, .. }) = assessment else {
+            return (self.with_health(None), details);
+        };
+        (self.with_health(Some(health)), StatusDetails { claims, remedies, notes, ..details })
+    }
+
     /// Sets the health that the controllers report, or what follows from the numbers.
     pub(crate) fn with_health(mut self, reported_health: Option<ClusterHealth>) -> Self {
         if let Some(health) = &reported_health {
             // Kafka's responses do not say which replicas a reassignment is adding, and those do not count.
-            let problem = health
-                .problems
-                .iter()
-                .find(|problem| problem.name == "under_replicated_partitions");
+            let problem = health.problem(ProblemKind::UnderReplicatedPartitions);
             self.under_replicated =
                 self.under_replicated.min(problem.map_or(0, |problem| problem.count));
         }
@@ -277,16 +323,14 @@ async fn fetch_status(
     let mut status = ClusterStatus { cluster_id, ..ClusterStatus::default() };
     let health = match leader {
         Some(leader) => {
-            let deadline = Instant::now() + Duration::from_millis(HEARTBEAT_WAIT_MS_MAX as u64);
+            let started_at = Instant::now();
             loop {
                 let (quorum, health) =
                     describe_at_leader(security, &mut client, &leader, servers).await?;
                 status.quorum = Some(quorum);
-                if !health.as_ref().is_some_and(|it| it.is_provisional) || Instant::now() > deadline
-                {
+                if !wait_for_evidence(health.as_ref().map(|it| &it.assessment), started_at).await {
                     break health;
                 }
-                sleep(CONFIRMATION_CHECK_INTERVAL).await;
             }
         }
         None => describe_quorum_and_health(&mut client).await?.1,
@@ -300,12 +344,12 @@ async fn fetch_status(
     let brokers = brokers.brokers.iter().filter(|broker| !voters.contains(&broker.broker_id));
     status.brokers = brokers.map(|broker| (broker.broker_id, broker.is_fenced)).collect();
     count_partitions(&mut client, &mut status).await?;
-    let Some(HealthAnswer { health, versions, voters, notes, .. }) = health else {
-        return Ok((status.with_health(None), StatusDetails::default()));
+    let Some(HealthAnswer { assessment, versions, voters }) = health else {
+        return Ok(status.with_assessment(None, StatusDetails::default()));
     };
-    Ok((
-        status.with_health(Some(health)),
-        StatusDetails { observer: None, versions, voters, notes },
+    Ok(status.with_assessment(
+        Some(assessment),
+        StatusDetails { versions, voters, ..StatusDetails::default() },
     ))
 }
 

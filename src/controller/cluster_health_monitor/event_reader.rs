@@ -4,7 +4,7 @@ use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::feed::PublishedState;
 use crate::feed::metadata_log::MetadataLog;
 use crate::ids::{ApiKey, Offset};
-use crate::metrics::refusals::ClientIdentity;
+use crate::observations::refusals::ClientIdentity;
 use crate::records::batch::Batch;
 use crate::rules::health::RecentEvents;
 

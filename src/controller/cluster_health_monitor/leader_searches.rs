@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::AGE_MS_MAX;
+use super::REPORT_AGE_MS_MAX;
 use crate::ids::BrokerId;
 use crate::rules::health::NodeReport;
 use crate::time_and_random::Ticks;
@@ -22,7 +22,7 @@ impl LeaderSearches {
     }
 
     pub(super) fn remove_old(&mut self, now: Ticks) {
-        self.0.retain(|_, time| now.ms_since(*time) <= AGE_MS_MAX);
+        self.0.retain(|_, time| now.ms_since(*time) <= REPORT_AGE_MS_MAX);
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{AGE_MS_MAX, EXCHANGE_INTERVAL, HealthMonitor};
+use super::{EXCHANGE_INTERVAL, HealthMonitor, REPORT_AGE_MS_MAX};
 use crate::build_info::RELEASE_AND_COMMIT;
 use crate::controller::read_context::view;
 use crate::feed::PublishedState;
 use crate::locks::lock;
 use crate::rules::health::{
-    self, BrokerEvidence, ClusterCondition, ClusterHealth, NodeCondition, NodeReport,
-    PartitionProblems,
+    self, BrokerEvidence, ClusterCondition, ClusterHealth, HealthAssessment, HealthEvidence,
+    NodeCondition, NodeReport, PartitionProblems,
 };
 use crate::rules::moves::intent::MoveIntent;
 use crate::rules::moves::summary::OperationKind;
@@ -22,7 +22,7 @@ const SHARED_SCAN_PARTITIONS_MIN: usize = 500_000;
 
 impl HealthMonitor {
     /// The health as far as this node knows it.
-    pub(super) fn evaluate(&self) -> ClusterHealth {
+    pub(super) fn evaluate(&self, is_leader_unreachable: bool) -> HealthAssessment {
         let published_state = self.current_state();
         let ticks = self.clock.ticks();
         let quorum = &published_state.quorum;
@@ -30,73 +30,70 @@ impl HealthMonitor {
         let mut state = lock(&self.state);
         let mut leading_ms = 0;
         if quorum.active {
-            let observed_ms = lock(&self.metrics.observer).leading_ms(self.clock.now());
+            let observed_ms = lock(&self.observations.observer).leading_ms(self.clock.now());
             leading_ms = state.leading_ms(quorum.epoch, ticks).max(observed_ms);
         }
-        let unreported_voters = health::unreported_voters(quorum, &reports, self.clock.now());
-        let unreported_voters = state.note_unreported(unreported_voters, ticks);
+        let now = self.clock.now();
+        let unreported_voters = health::unreported_voters(quorum, &reports, now);
+        let unreported_ms = state.note_unreported(unreported_voters, ticks);
         let events = Arc::clone(&state.events);
         drop(state);
         let nodes: Vec<_> = reports.iter().map(|report| report.condition.clone()).collect();
         let mut replicas = quorum.replicas.as_ref().clone();
         replicas.extend(self.fetch_server.observer_rows(quorum.epoch));
-        let mut refusals = BTreeMap::from_iter(self.metrics.refused_brokers(ticks));
-        refusals
-            .extend(reports.iter().flat_map(|it| it.refused_brokers(&self.settings.cluster_id)));
         let caller = Caller::internal();
         let cluster = ClusterCondition {
             view: view(&published_state, &self.settings, &caller, 0),
             replicas: &replicas,
             diverged_brokers: &self.fetch_server.observers().diverged_brokers().all(),
-            refused_brokers: &refusals.into_iter().collect::<Vec<_>>(),
+            refused_brokers: &self.observations.refused_registrations.current(ticks),
             divergence: (published_state.divergence.as_deref())
                 .or_else(|| reports.iter().find_map(|report| report.divergence.as_deref())),
             nodes: &nodes,
-            now: self.clock.now(),
+            now,
             leading_ms,
         };
-        let evidence = BrokerEvidence {
-            events,
-            partition_problems: self.shared_partition_scan(&cluster.view),
-            ..self.evidence_of_leader(&published_state)
-        };
-        let mut health = health::evaluate_with_evidence(&cluster, &evidence);
-        health.add_findings(&reports);
-        health.add_claims(&published_state.image, &reports);
-        health.add_unreported_controllers(unreported_voters);
-        let refused_topics = self.metrics.refused_topics.current(ticks);
-        health.add_refused_topics(&published_state.image, refused_topics);
-        if let Some(moves) = self.move_service.get().filter(|_| quorum.active) {
-            health.add_log_dir_paths(&moves.failed_dir_paths(&health.failed_dirs));
-            if let Some(report) = moves.current_report(&published_state) {
-                health.add_move_problems(
-                    &report,
-                    &OperationKind::requested_operations(
-                        &MoveIntent::of(&published_state.image),
-                        &published_state.image,
-                    ),
-                );
-            }
-        }
-        health.require_leaders_view();
-        self.with_policy_problems(health)
+        let image = &published_state.image;
+        let moves = self.move_service.get().filter(|_| quorum.active);
+        let move_report = moves.and_then(|moves| moves.current_report(&published_state));
+        let operations = move_report
+            .as_ref()
+            .map(|_| OperationKind::requested_operations(&MoveIntent::of(image), image));
+        let policy = TopicPolicy::from_cache(&cluster.view, &lock(&self.policy_cache));
+        let metadata = HealthEvidence::of(&cluster, self.shared_partition_scan(&cluster.view));
+        let observed_quorum = lock(&self.observations.quorum).clone();
+        health::assess(&HealthEvidence {
+            brokers: BrokerEvidence { events, ..self.evidence_of_leader(&published_state) },
+            quorum: observed_quorum,
+            is_leader_unreachable,
+            reports: &reports,
+            unreported_ms,
+            refused_topics: self.observations.refused_topics.current(ticks),
+            failed_dir_paths: moves
+                .map(|it| it.failed_dir_paths(&metadata.partitions.failed_dirs))
+                .unwrap_or_default(),
+            moves: move_report.as_deref().zip(operations.as_deref()),
+            policy: policy.as_deref(),
+            ..metadata
+        })
     }
 
     /// The report of this node, and on the leader the recent ones of the others, ordered by node id.
-    pub(super) fn current_reports(&self, published_state: &PublishedState) -> Vec<NodeReport> {
+    fn current_reports(&self, published_state: &PublishedState) -> Vec<NodeReport> {
         let now = self.clock.ticks();
         let mut reports = vec![self.local_report()];
         if published_state.quorum.active {
             let state = lock(&self.state);
             let recent =
-                state.node_conditions.values().filter(|it| now.ms_since(it.0) <= AGE_MS_MAX);
+                state.node_conditions.values().filter(|it| now.ms_since(it.0) <= REPORT_AGE_MS_MAX);
             reports.extend(recent.map(|(_, report)| report.clone()));
         }
         reports.sort_by_key(|report| report.condition.node_id);
         reports.dedup_by_key(|report| report.condition.node_id);
         let caller = Caller::internal();
         let view = view(published_state, &self.settings, &caller, 0);
-        let (logins, heartbeats) = (&self.metrics.broker_logins, self.metrics.heartbeats());
+        let (logins, heartbeats) =
+            (&self.observations.broker_logins, self.observations.heartbeats());
         for report in &mut reports {
             report.remove_denials_of_running_brokers(&view, logins, &heartbeats, now);
         }
@@ -126,34 +123,46 @@ impl HealthMonitor {
     /// What the connections of the brokers show. Only the leader has them.
     fn evidence_of_leader(&self, published_state: &PublishedState) -> BrokerEvidence {
         let is_active = published_state.quorum.active;
-        let silent_listeners = self.metrics.broker_listeners.silent_listeners(|id, epoch| {
+        let silent_listeners = self.observations.broker_listeners.silent_listeners(|id, epoch| {
             is_active && published_state.image.broker(id).is_some_and(|it| it.epoch == epoch)
         });
         let (ticks, now) = (self.clock.ticks(), self.clock.now());
-        let heartbeats = self.metrics.heartbeats().into_iter();
+        let heartbeats = self.observations.heartbeats().into_iter();
         BrokerEvidence {
             heartbeat_times: heartbeats
                 .map(|(id, time)| (id, now - ticks.ms_since(time)))
                 .collect(),
             receives_heartbeats: published_state.quorum.leads(),
             standstill_ms: if is_active {
-                lock(&self.metrics.metadata_standstill_ms).clone()
+                lock(&self.observations.metadata_standstill_ms).clone()
             } else {
                 BTreeMap::new()
             },
             silent_listeners,
+            ended_processes: self.observations.ended_processes.all(),
             ..BrokerEvidence::default()
         }
     }
 
-    pub(super) fn with_policy_problems(&self, mut health: ClusterHealth) -> ClusterHealth {
+    pub(super) fn add_policy_problems(&self, health: &mut ClusterHealth) {
         let published_state = self.current_state();
         let caller = Caller::internal();
         let view = view(&published_state, &self.settings, &caller, 0);
         if let Some(policy) = TopicPolicy::from_cache(&view, &lock(&self.policy_cache)) {
             health.add_policy_problems(&view, &policy);
         }
-        health
+    }
+
+    /// The host of a broker is the one from which it has last sent a request, or else the one that it advertises.
+    fn brokers_with_failed_logins(&self, published_state: &PublishedState) -> Vec<i32> {
+        let hosts = self.observations.failed_logins.recent_hosts(self.clock.ticks());
+        let brokers = published_state.image.brokers().filter(|it| it.fenced).filter(|broker| {
+            match self.observations.broker_logins.accepted_client(broker.id) {
+                Some(client) => hosts.contains(&client.host),
+                None => broker.end_points.iter().any(|it| hosts.contains(it.host.as_str())),
+            }
+        });
+        brokers.map(|broker| broker.id.0).collect()
     }
 
     pub(super) fn local_report(&self) -> NodeReport {
@@ -176,13 +185,15 @@ impl HealthMonitor {
             condition,
             denied_brokers: Vec::new(),
             claimed_brokers: Vec::new(),
-            findings: self.metrics.findings.all(),
+            findings: self.observations.findings.all(),
             divergence: published_state.divergence.as_deref().map(str::to_owned),
+            failed_logins: self.brokers_with_failed_logins(&published_state),
+            defaults: health::protective_defaults(&self.settings),
             has_answered_fetch: false,
             searching_brokers: Vec::new(),
             version: Some(RELEASE_AND_COMMIT.to_owned()),
             foreign_brokers: foreign_brokers.into_iter().map(|(id, name)| (id.0, name)).collect(),
         }
-        .with_denials(&view, &self.metrics.broker_logins, self.clock.ticks())
+        .with_denials(&view, &self.observations.broker_logins, self.clock.ticks())
     }
 }

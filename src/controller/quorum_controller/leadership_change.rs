@@ -89,6 +89,7 @@ impl QuorumController {
             refusal_log: RefusalLog::default(),
             no_broker_warning_at: now.ticks,
             requests_awaiting_logs: Vec::new(),
+            voter_change_origin: None,
             retry_awaiting_at: now.ticks,
         });
     }
@@ -193,7 +194,10 @@ impl ActiveController<'_> {
             self.now.millis,
             records,
         ) {
-            Ok(accumulated_batch) => {
+            Ok(mut accumulated_batch) => {
+                if let Some(origin) = self.leader.voter_change_origin.take() {
+                    accumulated_batch.origins = vec![(records.len() as u32, origin)];
+                }
                 self.push_deferred_responses();
                 self.submit_proposal(accumulated_batch);
             }

@@ -6,7 +6,7 @@ use super::deferred_responses::{DecisionResult, WaitingRequest};
 use super::multi_batch_operations::MultiBatchOperation;
 use super::{ActiveController, QueuedRequest};
 use crate::api::{AnyResponse, has_unplaced_topic};
-use crate::controller::{ChangeSource, RecordOrigin};
+use crate::controller::{ChangeSource, RecordOrigin, request_origin};
 use crate::records::NoOpRecord;
 use crate::refusal::{self, Refusal};
 use crate::rules::offline_partitions::logs_are_awaited;
@@ -97,12 +97,7 @@ impl ActiveController<'_> {
             Err(refusal) => self.defer_response(queued_request.into(), Err(refusal)),
             Ok(decision) => {
                 self.warn_if_topic_lacks_brokers(&*decision.response);
-                let origin = RecordOrigin {
-                    principal: queued_request.caller.principal.clone(),
-                    client_id: queued_request.caller.client_id.clone().unwrap_or_default(),
-                    host: queued_request.caller.host.as_str().into(),
-                    source: queued_request.source,
-                };
+                let origin = request_origin(&queued_request.caller, queued_request.source);
                 let waiting_request = WaitingRequest {
                     request: queued_request.request,
                     reply_callback: queued_request.reply,

@@ -2,6 +2,7 @@
 
 import { RecentChanges } from "./changes_list.js";
 import { hostAndPort, number, roughly } from "./format.js";
+import { Problems } from "./overview.js";
 import { Answer, State, sorted, Table } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 
@@ -23,15 +24,18 @@ function state(it, quorum) {
   }
   if (it.silent_ms !== null && it.silent_ms > BEHIND_AFTER_MS)
     return ["bad", `down: silent for ${roughly(it.silent_ms)}`];
+  if (quorum.leader === null) return ["attention", "up, without an active controller"];
   if (it.behind_ms === null || it.behind_ms > BEHIND_AFTER_MS) {
     return ["attention", it.behind_ms === null ? "lagging" : `lagging for ${roughly(it.behind_ms)}`];
   }
-  return quorum.leader === null ? ["attention", "up, without an active controller"] : ["good", "follower"];
+  return ["good", "follower"];
 }
 
 export function Controllers() {
   const { at } = useAddress();
   const quorum = useRead("/v1/quorum");
+  const health = useRead(at === null ? "/v1/health" : null).data;
+  const problems = health?.problems.filter((/** @type {any} */ it) => it.object_type === "controller") ?? [];
   const unled = useRead("/v1/cluster").data?.observer
     ? html`<${State} is="bad">Active controller: unknown<//>. The observer does not reach one.`
     : html`<${State} is="bad">Active controller: none<//>. Metadata writes are unavailable; brokers keep running with the metadata they have.`;
@@ -45,6 +49,7 @@ export function Controllers() {
       }
         ${it.voters.length === 1 && " A single controller tolerates no failure: add two controllers."}</p>
       ${at === null && html`<${VotersDown} quorum=${it} />`}
+      ${at === null && problems.length > 0 && html`<${Problems} problems=${problems} />`}
       <${Replicas} label="Voters" rows=${it.voters} quorum=${it} isPast=${at !== null} />
       ${
         it.observers.length > 0 &&
@@ -62,10 +67,7 @@ function VotersDown({ quorum }) {
   if (down === 0) return null;
   const voters = quorum.voters.length;
   const spare = voters - down - (Math.floor(voters / 2) + 1);
-  const effect =
-    spare < 0
-      ? `The quorum has no majority: start at least ${-spare} of them.`
-      : spare === 0 && "One more failure stops metadata writes.";
+  const effect = spare < 0 ? "The quorum has no majority." : spare === 0 && "One more failure stops metadata writes.";
   return html`<p class="sentence"><${State} is=${spare < 0 ? "bad" : "attention"}>${down} of ${voters} voters ${down === 1 ? "is" : "are"} down.<//> ${effect}</p>`;
 }
 

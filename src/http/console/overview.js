@@ -114,16 +114,12 @@ export function HealthState({ health: { status, problems }, cluster }) {
 }
 
 /**
- * The node lists the most urgent problems first. Those of partitions are effects of those of brokers, so here they follow
- * them. A demotion is deliberate, and causes none.
- * @param {any[]} problems
+ * The node lists the remedies of causes before those of their consequences.
+ * @param {{ problems: any[], remedies: any[] }} health
  */
-function causesFirst(problems) {
-  const first = problems.findIndex((it) => it.object_type === "partition");
-  if (first < 0) return problems;
-  const isCause = (/** @type {any} */ it) =>
-    Number(["broker", "rack"].includes(it.object_type) && it.name !== "demoted_brokers");
-  return [...problems.slice(0, first), ...problems.slice(first).toSorted((a, b) => isCause(b) - isCause(a))];
+function causesFirst({ problems, remedies }) {
+  const position = (/** @type {any} */ problem) => remedies.findIndex((it) => it.problem === problem.name);
+  return problems.toSorted((a, b) => position(a) - position(b));
 }
 
 /**
@@ -134,15 +130,16 @@ const withCommands = (text) => text.split("`").map((part, nth) => (nth % 2 === 1
 
 /** @param {{ health: any, cluster: any }} props */
 function Health({ health, cluster }) {
-  const { problems } = health;
-  const sentence = html`<p class="verdict"><${HealthState} health=${health} cluster=${cluster} /></p>`;
-  return problems.length === 0 ? sentence : html`${sentence}<${Problems} problems=${problems} />`;
+  return html`
+    <p class="verdict"><${HealthState} health=${health} cluster=${cluster} /></p>
+    ${health.problems.length > 0 && html`<${Problems} problems=${causesFirst(health)} />`}
+    ${health.notes?.map((/** @type {string} */ note) => html`<p class="note">${withCommands(note)}</p>`)}`;
 }
 
 /** @param {{ problems: any[] }} props */
 export function Problems({ problems }) {
   return html`
-    <ul class="problems">${causesFirst(problems).map((/** @type {any} */ problem) => {
+    <ul class="problems">${problems.map((/** @type {any} */ problem) => {
       const lists = { partition: "partitions", broker: "brokers", controller: "controllers", rule: "policy" };
       const list = LISTS[problem.name] ?? link(lists[/** @type {"broker"} */ (problem.object_type)] ?? "");
       const more = problem.objects.length > 0 ? problem.count - problem.objects.length : 0;

@@ -161,14 +161,18 @@ pub(crate) fn api_name(source: ChangeSource) -> Option<String> {
     }
 }
 
-/// Why the controller has written these records by itself. `None` if a request has caused them.
+/// Why the controller has written these records by itself. `None` if a request has caused them, except for voters.
 pub(super) fn change_reason(
     origin: &RecordOrigin,
     batch: &Batch,
     records: &[Record],
     control: &[ControlRecord],
 ) -> Option<&'static str> {
-    let ChangeSource::BackgroundTask(task) = origin.source else { return None };
+    let task = match origin.source {
+        ChangeSource::BackgroundTask(task) => task,
+        _ if batch.is_control() => BackgroundTask::Term,
+        _ => return None,
+    };
     Some(match task {
         BackgroundTask::Unknown if is_relocation(records) => "upgrade or downgrade of controllers",
         BackgroundTask::Term => match control {

@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::response::JsonReply;
-use crate::rules::health::{ClusterHealth, HealthProblem};
+use crate::rules::health::{AdvisedRemedy, HealthAssessment, HealthProblem, JudgedClaim};
 
 /// The health of the cluster.
 #[derive(Serialize, ToSchema)]
@@ -23,6 +23,13 @@ pub(crate) struct ClusterHealthJson {
     is_complete: bool,
     /// The problems, the most urgent ones first.
     problems: Vec<ProblemJson>,
+    /// The claims of "healthy", which needs all confirmed. A leader up to 0.4.0 sends none.
+    claims: Vec<JudgedClaim>,
+    /// What to do, in this order: causes before their consequences, and all fallbacks last. A leader up to 0.4.0 sends none.
+    remedies: Vec<AdvisedRemedy>,
+    /// Sentences about what is no problem, but may be a mistake; absent if there are none.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    notes: Vec<String>,
     /// The state of a decommission, rebalance or change of replication factors in one line; absent if none is requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     moves: Option<String>,
@@ -47,13 +54,16 @@ struct ProblemJson {
     objects: Vec<String>,
 }
 
-impl From<ClusterHealth> for ClusterHealthJson {
-    fn from(health: ClusterHealth) -> Self {
+impl From<HealthAssessment> for ClusterHealthJson {
+    fn from(HealthAssessment { health, claims, remedies, notes, .. }: HealthAssessment) -> Self {
         Self {
             status: health.status(),
             node_id: health.node_id,
             is_complete: health.is_complete,
             problems: health.problems.into_iter().map(ProblemJson::from).collect(),
+            claims,
+            remedies,
+            notes,
             moves: health.moves,
         }
     }
@@ -78,8 +88,8 @@ pub(crate) async fn get_health(
     State(context): State<HttpContext>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
 ) -> JsonReply<ClusterHealthJson> {
-    let mut health = context.health.ask(&context.leader).await;
+    let mut health = context.health.assess(&context.leader).await;
     let state = context.current_state();
-    health.hide_from(&http_caller.read_context(&state, &context.settings), &mut Vec::new());
+    health.hide_from(&http_caller.read_context(&state, &context.settings));
     JsonReply::at_image_end(&state.image, ClusterHealthJson::from(health))
 }

@@ -28,7 +28,7 @@ use crate::http::response::{HttpError, JsonReply};
 use crate::http::site_check::check_host_name;
 use crate::ids::{Millis, Offset, ReplicaState, Stamp, Uuid};
 use crate::locks::lock;
-use crate::metrics::observer_report::ObserverReport;
+use crate::observations::observer_report::ObserverReport;
 use crate::refusal;
 
 /// Bytes of a snapshot to read at a time.
@@ -259,7 +259,8 @@ pub(crate) async fn get_cluster(
         reassigning_partitions: image.reassigning().count(),
         not_preferred_partitions: counts.not_preferred,
         features: features.collect(),
-        observer: (state.quorum.node_id < 0).then(|| lock(&context.metrics.observer).clone()),
+        observer: (state.quorum.node_id < 0)
+            .then(|| lock(&context.health.observations().observer).clone()),
     };
     JsonReply::at_image_end(image, body)
 }

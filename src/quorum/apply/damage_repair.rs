@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::committed_log_reader::StoredLogHistory;
 use super::state_machine::StateMachine;
-use crate::metrics::node_findings::{FindingKind, NodeFindings};
+use crate::observations::node_findings::{FindingKind, NodeFindings};
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::log::unreadable_entries::UnreadableEntry;
 use crate::quorum::openraft_types::TypeConfig;

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::machine::{LeadershipMachine, NodeSituation, ResignReason, Role};
 use crate::locks::lock;
-use crate::metrics::node_findings::FindingKind;
+use crate::observations::node_findings::FindingKind;
 use crate::quorum::latencies::Latencies;
 
 /// A disk is slow if one sync takes the first time, or several in a row take the second.
@@ -93,6 +93,7 @@ pub(super) fn update(
     let text = "it has resigned because most brokers made no progress on their link to it";
     report(FindingKind::SlowLink, "brokers", unreached.map(|_| text.to_owned()));
 
+    lock(identities.observation()).sync_running_ms = running_time.as_millis() as i64;
     let metrics = sync_times.metrics();
     metrics.sync_running_ms.set(running_time.as_millis() as i64);
     let round_trips = identities.round_trips().into_iter();

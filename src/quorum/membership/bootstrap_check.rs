@@ -33,7 +33,7 @@ pub(crate) struct VoterResponse {
 }
 
 /// The answers of the other voters; an error says why there is none.
-pub(crate) type HelloResponses = BTreeMap<u64, Result<VoterResponse, String>>;
+pub(crate) type HelloResponses = BTreeMap<u64, Result<VoterResponse>>;
 
 /// Asks all other voters. With `log`, voters without data also say how they were formatted.
 pub(crate) async fn query_voters(
@@ -44,8 +44,7 @@ pub(crate) async fn query_voters(
 ) -> HelloResponses {
     let other_voters = voters.iter().filter(|(id, _)| **id != identities.local_key().node_id);
     let requests = other_voters.map(|(id, member)| async move {
-        let response = query_voter(identities, *id, member, voters_text, log).await;
-        (*id, response.map_err(|error| format!("{error:#}")))
+        (*id, query_voter(identities, *id, member, voters_text, log).await)
     });
     join_all(requests).await.into_iter().collect()
 }
@@ -67,7 +66,7 @@ pub async fn voters_with_log(
     let known_responses = query_voters(&identities, &known_members, "", None);
     let (known_responses, configured_responses) =
         join(known_responses, query_voters(&identities, &configured_voters, "", None)).await;
-    let has_log = |(_, response): &(u64, Result<VoterResponse, String>)| {
+    let has_log = |(_, response): &(u64, Result<VoterResponse>)| {
         matches!(
             response,
             Ok(VoterResponse { hello: Some(HelloResponse { is_empty: false, .. }), .. })
@@ -129,7 +128,7 @@ pub(crate) fn check_can_bootstrap(
         let VoterResponse { peer_reply, hello, is_formatted } = match response {
             Ok(response) => response,
             Err(reason) => {
-                missing_text += &format!("; node {id} does not answer: {reason}");
+                missing_text += &format!("; node {id} does not answer: {reason:#}");
                 states.push(VoterState::Missing);
                 continue;
             }
@@ -190,14 +189,14 @@ pub(crate) fn check_can_bootstrap(
 /// What an operator can expect if one of this number of voters has a log.
 pub(super) fn describe_existing_log(id: u64, voters: usize) -> String {
     let advice = if voters != 2 {
-        "this node waits until its leader adds it. If a majority of the voters has lost its \
-         directories, there is no leader: keep that node's directory, and recover the cluster \
-         from it with yakt recover"
+        "this node waits until its leader adds it"
     } else {
-        "one of two voters that lost its directory cannot rejoin: restore it from a backup, or \
-         recover the cluster from the other one's directory with yakt recover"
+        "one of two voters that lost its directory cannot rejoin"
     };
-    format!("node {id} has the metadata log of this cluster; {advice}")
+    format!(
+        "node {id} has the metadata log of this cluster; {advice}. If this node still has its old disk, mount it, or \
+         correct log.dirs. Only if a majority is lost permanently, use yakt recover, which can lose the newest changes"
+    )
 }
 
 /// What a node waits for.
@@ -347,7 +346,7 @@ mod tests {
                     let peer_reply = make_reply(node, status);
                     Ok(VoterResponse { peer_reply, hello: None, is_formatted: false })
                 }
-                Unreachable => Err("c:9093 cannot be reached".to_owned()),
+                Unreachable => Err(anyhow::anyhow!("c:9093 cannot be reached")),
             };
             (id, response)
         });
@@ -358,8 +357,10 @@ mod tests {
     #[test]
     fn wait_reason_is_logged_once_after_delay() {
         let reason_key = |error: &str| {
-            let responses =
-                BTreeMap::from([(2, Err(error.to_owned())), (3, Err(error.to_owned()))]);
+            let responses = BTreeMap::from([
+                (2, Err(anyhow::anyhow!("{error}"))),
+                (3, Err(anyhow::anyhow!("{error}"))),
+            ]);
             check_can_bootstrap(1, false, &responses).unwrap_err().reason_key
         };
         let error_at =
@@ -447,7 +448,7 @@ mod tests {
                 "node 3 has different voters in its configuration",
             );
         }
-        assert_refused(1, true, vec![HasLog], "restore it from a backup");
+        assert_refused(1, true, vec![HasLog], "cannot rejoin");
     }
 
     #[test]

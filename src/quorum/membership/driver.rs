@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::Raft;
+use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
@@ -22,10 +22,13 @@ use super::{join, known_servers, quorum_bootstrap};
 use crate::environment::spawn_blocking;
 use crate::files::{read_small_text, write_durably};
 use crate::ids::Uuid;
+use crate::locks::lock;
+use crate::observations::quorum_observation::PeerContact;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::log::raft_log_storage::RaftLog;
-use crate::quorum::openraft_types::{Member, TypeConfig};
+use crate::quorum::openraft_types::{Member, TypeConfig, kafka_node_id};
 use crate::quorum::peers::configured_addresses::local_member;
+use crate::quorum::peers::connect::contact_after;
 use crate::quorum::peers::identity_check::PeerIdentities;
 use crate::quorum::publisher::Publisher;
 use crate::settings::Settings;
@@ -74,7 +77,6 @@ impl MembershipDriver {
 
     async fn run(self, mut machine: MembershipMachine) -> Result<()> {
         let (mut signs, mut wait_reason) = (self.identities.watch_signs(), WaitReason::new());
-        let metrics = self.log.writer().sync_times().metrics();
         let mut running = FuturesUnordered::new();
         loop {
             let (facts, now) = (self.facts(), Instant::now());
@@ -83,9 +85,7 @@ impl MembershipDriver {
                 running.push(async move { (task, work.await) });
             }
             self.start_condition.send_replace(machine.start_condition(&facts, now));
-            metrics.needs_vote.store(!machine.is_plain_observer(), Ordering::Relaxed);
-            let do_agree = facts.has_leader && !self.has_diverged_member();
-            metrics.do_members_agree.store(do_agree, Ordering::Relaxed);
+            self.publish_observation(&machine, &facts);
             let is_calm = facts.is_voter && facts.has_leader;
             tokio::select! {
                 biased;
@@ -119,7 +119,23 @@ impl MembershipDriver {
             has_leader: state.quorum.leader.is_some(),
             has_outdated_entry: has_moved || !identities.has_leader_contact(silence_max),
             knows_other_log: state.divergence.is_some(),
+            is_migrated: state.is_transferred(),
         }
+    }
+
+    fn publish_observation(&self, machine: &MembershipMachine, facts: &MemberFacts) {
+        let stored = Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config);
+        let voter_sets = stored.membership().get_joint_config().iter();
+        let do_members_agree = facts.has_leader && !self.has_diverged_member();
+        let mut observed = lock(self.identities.observation());
+        observed.needs_vote = !machine.is_plain_observer();
+        observed.do_members_agree = do_members_agree;
+        observed.is_no_member = !facts.is_member;
+        observed.log_holder = facts.signs.log_holder.map(kafka_node_id);
+        observed.voter_sets =
+            voter_sets.map(|set| set.iter().copied().map(kafka_node_id).collect()).collect();
+        observed.joining_members =
+            stored.membership().non_write_voter_ids().map(kafka_node_id).collect();
     }
 
     /// Whether a node with another log is a member, or answers in the place of one.
@@ -143,12 +159,9 @@ impl MembershipDriver {
         let (stage, own_address) =
             (machine.stage, machine.survey.as_ref().and_then(|it| it.own_address));
         match task {
-            // Apache's controllers may have these addresses now, and would log an error for each request.
-            MemberTask::CompareLogs if self.publisher.current_state().is_transferred() => {
-                Box::pin(async { Ok(TaskOutcome::Done) })
-            }
             MemberTask::CompareLogs => {
-                Box::pin(async move { Ok(self.compare_logs(stage, own_address).await) })
+                let work = Box::pin(self.compare_logs(stage, own_address));
+                Box::pin(async move { Ok(identities.divergence().time_comparison(work).await) })
             }
             MemberTask::BeginLog => {
                 let responses = machine.survey.as_ref().map(|survey| &survey.initial_voters);
@@ -191,6 +204,8 @@ impl MembershipDriver {
             query_voters(identities, voters, &text, log_if_formatted),
             known_servers::compare_logs(identities, log, settings, &asked_members)
         );
+        let mut errors = responses.values().filter_map(|it| it.as_ref().err());
+        survey.has_silent_server |= errors.any(|it| contact_after(it) == PeerContact::Silent);
         survey.initial_voters = responses;
         survey.own_address = survey.own_address.or(own_address);
         TaskOutcome::Compared(survey)

@@ -10,11 +10,13 @@ use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
 use super::machine::ServerSurvey;
 use super::peer_status_exchange::request_formats;
 use crate::ids::Endpoint;
+use crate::observations::quorum_observation::PeerContact;
 use crate::quorum::divergence::QuorumStanding;
 use crate::quorum::encoding::peer_messages::ReplicaKey;
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::Member;
 use crate::quorum::peers::configured_addresses::local_member;
+use crate::quorum::peers::connect::contact_after;
 use crate::quorum::peers::hello::{RESPONSE_TIMEOUT, identify_peer};
 use crate::quorum::peers::identity_check::PeerIdentities;
 use crate::quorum::peers::peer_connection::PeerConnection;
@@ -156,6 +158,8 @@ pub(super) fn compare_logs(
         while let Some(answer) = answers.next().await {
             let error = answer.as_ref().err().and_then(|it| it.downcast_ref::<OwnAddress>());
             survey.own_address = error.map(|it| it.0).or(survey.own_address);
+            let contact = answer.as_ref().err().filter(|_| error.is_none()).map(contact_after);
+            survey.has_silent_server |= contact == Some(PeerContact::Silent);
             let (lone_voter, is_diverged) = answer.unwrap_or_default();
             survey.lone_voters.extend(lone_voter);
             survey.are_logs_diverged.extend(is_diverged);

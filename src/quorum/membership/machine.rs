@@ -24,10 +24,12 @@ use crate::quorum::peers::identity_check::QuorumSigns;
 
 /// The first pause before a task is repeated, and the longest. It doubles while the stage stays the same.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
-/// The pause between two comparisons of a node that has a leader. `divergence.rs` forgets a node after ten seconds.
+/// The pause between two comparisons of a node that has a leader.
 const COMPARISON_PAUSE: Duration = Duration::from_secs(3);
 /// A node that has waited this long for a leader is as ready as it can be until further nodes start.
 const START_WAIT: Duration = Duration::from_secs(4);
+/// The same for an empty node while a server is silent or has no address. That server may have the log, behind slow DNS.
+const UNINFORMED_START_WAIT: Duration = Duration::from_secs(30);
 /// A node that must not send its password to former voters compares logs only for this time after its start.
 const START_COMPARISON_TIME: Duration = Duration::from_secs(10);
 
@@ -78,6 +80,8 @@ pub(super) struct ServerSurvey {
     pub(super) lone_voters: Vec<u64>,
     /// For each server with a log, whether it is another one than this node's.
     pub(super) are_logs_diverged: Vec<bool>,
+    /// A server has neither answered nor refused the connection.
+    pub(super) has_silent_server: bool,
     /// An address at which this node itself has answered. It is not asked again.
     pub(super) own_address: Option<SocketAddr>,
 }
@@ -122,6 +126,8 @@ pub(super) struct MemberFacts {
     /// Its membership has an old address, or the leader no longer calls it.
     pub(super) has_outdated_entry: bool,
     pub(super) knows_other_log: bool,
+    /// Apache's controllers have taken over. They may have the known addresses, and would log an error for each request.
+    pub(super) is_migrated: bool,
 }
 
 pub(super) struct MembershipMachine {
@@ -132,6 +138,8 @@ pub(super) struct MembershipMachine {
     /// Whether that survey lets this node begin the log.
     may_begin: bool,
     has_asked_to_join: bool,
+    /// It takes the place of a voter, by its setup or by the call of a leader.
+    is_expected: bool,
     /// When each task may run again; `None` while it runs.
     due_at: BTreeMap<MemberTask, Option<Instant>>,
     pause: Duration,
@@ -148,6 +156,7 @@ impl MembershipMachine {
             survey: None,
             may_begin: false,
             has_asked_to_join: false,
+            is_expected: setup.is_expected,
             due_at: BTreeMap::new(),
             pause: PAUSES.0,
             has_leader: false,
@@ -158,7 +167,7 @@ impl MembershipMachine {
 
     /// The tasks that begin now.
     pub(super) fn step(&mut self, facts: &MemberFacts, now: Instant) -> Vec<MemberTask> {
-        self.setup.is_expected |= facts.signs.is_called_as_member;
+        self.is_expected |= facts.signs.is_called_as_member;
         let stage = self.stage_for(facts);
         if (stage, facts.has_leader) != (self.stage, self.has_leader) {
             (self.stage, self.has_leader, self.pause) = (stage, facts.has_leader, PAUSES.0);
@@ -182,7 +191,7 @@ impl MembershipMachine {
             _ if is_new && self.setup.initial_voter_count > 0 => Stage::Forming,
             _ if facts.signs.has_been_voter => Stage::Removed,
             _ if !facts.has_leader && !logs.is_empty() && !logs.contains(&false) => Stage::Diverged,
-            _ if self.setup.is_expected => Stage::Joining,
+            _ if self.is_expected => Stage::Joining,
             MemberFacts { has_log: true, .. } => Stage::Observer,
             _ => Stage::Empty,
         }
@@ -207,7 +216,8 @@ impl MembershipMachine {
         tasks.extend(facts.signs.log_holder.filter(|_| !facts.has_log).map(StoreSighting));
         // The configuration of a running node still has the addresses of removed voters, which can have new owners.
         let is_settled = facts.has_leader && now - self.started_at > START_COMPARISON_TIME;
-        if !(self.setup.sends_secret && is_settled) || facts.knows_other_log {
+        let may_compare = !(self.setup.sends_secret && is_settled) || facts.knows_other_log;
+        if may_compare && !facts.is_migrated {
             tasks.push(CompareLogs);
         }
         tasks
@@ -250,7 +260,7 @@ impl MembershipMachine {
                 ("this node has not joined the quorum yet", reason)
             }
             TaskOutcome::IdInUse if self.setup.joins_automatically => {
-                self.setup.is_expected = true;
+                self.is_expected = true;
                 return None;
             }
             _ if self.setup.joins_automatically => return None,
@@ -280,11 +290,15 @@ impl MembershipMachine {
     }
 
     pub(super) fn start_condition(&self, facts: &MemberFacts, now: Instant) -> StartCondition {
-        let has_waited = self.survey.is_some() && now - self.leader_seen_at >= START_WAIT;
+        let has_waited = self.survey.as_ref().is_some_and(|survey| {
+            let is_uninformed = survey.has_silent_server && !facts.has_log;
+            now - self.leader_seen_at
+                >= if is_uninformed { UNINFORMED_START_WAIT } else { START_WAIT }
+        });
         match self.stage {
             // The next voter may lose its disk as soon as this node is ready.
             Stage::Joining => StartCondition::Vote,
-            Stage::Voter if self.setup.is_expected => StartCondition::Vote,
+            Stage::Voter if self.is_expected => StartCondition::Vote,
             Stage::Empty if facts.signs.log_holder.is_some() => StartCondition::Vote,
             _ if has_waited => StartCondition::Nothing,
             Stage::Observer | Stage::Removed

@@ -17,6 +17,7 @@ use openraft::{ChangeMembers, Instant, Raft, ReadPolicy};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time;
 
+use crate::controller::voter_change_origins::CHANGE_IN_PROGRESS;
 use crate::environment::spawn;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::latencies::Latencies;
@@ -128,7 +129,7 @@ impl MembershipChanges {
         match time::timeout(time_limit, task).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) => Err(unknown_outcome_error("the change was aborted")),
-            Err(_) => Err(timeout_error("The change of the voters is still in progress.")),
+            Err(_) => Err(timeout_error(CHANGE_IN_PROGRESS)),
         }
     }
 

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::environment::spawn_blocking;
 use crate::image::Image;
-use crate::metrics::node_findings::FindingKind;
+use crate::observations::node_findings::FindingKind;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::comparison::comparison_report::{ComparisonReport, HashRequest, StateHash};
 use crate::quorum::comparison::state_hashes::StateAgreement;

@@ -21,6 +21,8 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::time::{self, Instant, error::Elapsed};
 
 use super::{peer_comparison, skip_used_terms};
+use crate::locks::lock;
+use crate::observations::quorum_observation::PeerContact;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::comparison::comparison_report::ComparisonReport;
 use crate::quorum::divergence::{LogReport, QuorumStanding, Relation};
@@ -32,7 +34,8 @@ use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::{PeerStatus, ReplicaKey};
 use crate::quorum::log::quorum_state;
 use crate::quorum::log::raft_log_storage::RaftLog;
-use crate::quorum::openraft_types::{Member, TypeConfig};
+use crate::quorum::openraft_types::{Member, TypeConfig, kafka_node_id};
+use crate::quorum::peers::connect::PeerMismatch;
 use crate::quorum::peers::hard_states::HardStateMessage;
 use crate::quorum::peers::identity_check::PeerIdentities;
 use crate::quorum::peers::peer_connection::PeerConnection;
@@ -93,6 +96,7 @@ impl<'a> MemberExchanges<'a> {
         }
         self.idle_connections.retain(|id, _| members.contains(id));
         self.peer_formats.retain(|id, _| members.contains(id));
+        lock(identities.observation()).contacts.retain(|id, _| members.contains(&(id.0 as u64)));
         for id in members {
             if self.awaited_members.insert(id) {
                 let query = query_member(identities, log, id, self.idle_connections.remove(&id));
@@ -109,6 +113,9 @@ impl<'a> MemberExchanges<'a> {
                 let attempt = Some((id, result.as_ref().err()));
                 self.failures = count_failed_connections(self.identities, self.failures, attempt);
             }
+            let contact =
+                result.as_ref().err().map_or(PeerContact::Answers, connect::contact_after);
+            lock(self.identities.observation()).contacts.insert(kafka_node_id(id), contact);
             self.peer_formats.remove(&id);
             if let Ok((connection, peer_formats)) = result {
                 self.peer_formats.insert(id, peer_formats);
@@ -266,14 +273,14 @@ async fn open_connection(
         let current_member =
             Member { directory_id: hello_response.identity.directory_id, ..member.clone() };
         request_formats(identities, log, &mut connection, id, &current_member).await?;
-        bail!("it has a new directory");
+        bail!(PeerMismatch(PeerContact::OtherDirectory, "it has a new directory".to_owned()));
     }
-    ensure!(
-        hello_response.status == PeerStatus::Accepted,
-        "its status is {:?}",
-        hello_response.status
-    );
-    Ok(connection)
+    let contact = match hello_response.status {
+        PeerStatus::Accepted => return Ok(connection),
+        PeerStatus::OtherIdentity | PeerStatus::OtherCluster => PeerContact::OtherNode,
+        _ => PeerContact::Rejects,
+    };
+    bail!(PeerMismatch(contact, hello_response.error_reason(id)))
 }
 
 /// Distinguishes a node of the first release from one that has stopped, after it closed a new connection.

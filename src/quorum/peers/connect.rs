@@ -3,6 +3,7 @@
 //! Another node may use its address now, both the one in the membership and the configured one. So if these
 //! differ, the node that answers is identified before it gets any other request.
 
+use std::io;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -12,15 +13,33 @@ use tokio::time::timeout;
 use super::hello;
 use super::identity_check::PeerIdentities;
 use super::peer_connection::PeerConnection;
+use crate::observations::quorum_observation::PeerContact;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::PeerStatus;
 use crate::quorum::openraft_types::Member;
+use crate::security::HandshakeRejection;
 
 /// Time limit for a connection, unless the caller's limit is longer. It allows for a lost packet on a long link.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// After this time the next address is tried beside the first one, unless the caller's limit requires less.
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(100);
+
+/// A server has answered, but not as the expected member.
+#[derive(Debug, thiserror::Error)]
+#[error("{1}")]
+pub(crate) struct PeerMismatch(pub(crate) PeerContact, pub(crate) String);
+
+/// What a failed request shows of the server.
+pub(crate) fn contact_after(error: &anyhow::Error) -> PeerContact {
+    let kind = error.downcast_ref().map(io::Error::kind);
+    match error.downcast_ref::<PeerMismatch>() {
+        Some(mismatch) => mismatch.0,
+        None if error.is::<HandshakeRejection>() => PeerContact::LoginFailed,
+        None if kind == Some(io::ErrorKind::ConnectionRefused) => PeerContact::ClosedPort,
+        None => PeerContact::Silent,
+    }
+}
 
 /// Connects to a node at its address in the membership, or else at its configured address.
 pub(crate) async fn connect_to_member(
@@ -101,7 +120,7 @@ async fn connect_and_check_id(
     let responder_id = peer_reply.identity.node_id;
     ensure!(
         responder_id == id && peer_reply.status != PeerStatus::OtherCluster,
-        "node {responder_id} answers instead"
+        PeerMismatch(PeerContact::OtherNode, format!("node {responder_id} answers instead"))
     );
     Ok(connection)
 }

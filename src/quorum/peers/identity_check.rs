@@ -31,6 +31,7 @@ use tokio::time::Instant;
 use super::hard_states::PeerHardStates;
 use crate::ids::Uuid;
 use crate::locks::lock;
+use crate::observations::quorum_observation::QuorumObservation;
 use crate::quorum::comparison::quorum_clock::QuorumClock;
 use crate::quorum::comparison::state_hashes::StateHashes;
 use crate::quorum::divergence::Divergence;
@@ -82,6 +83,7 @@ struct PeerIdentitiesInner {
     clock: Arc<QuorumClock>,
     state_hashes: StateHashes,
     exchange_signal: Notify,
+    observation: Arc<Mutex<QuorumObservation>>,
 }
 
 /// What this process has learned of its place in the quorum (`membership/machine.rs`).
@@ -175,6 +177,7 @@ impl PeerIdentities {
             clock,
             state_hashes: StateHashes::default(),
             exchange_signal: Notify::new(),
+            observation: Arc::default(),
         }))
     }
 
@@ -236,6 +239,11 @@ impl PeerIdentities {
     /// The keys for connections to others.
     pub(crate) fn connection_security(&self) -> &ConnectionSecurity {
         &self.0.security
+    }
+
+    /// What the rest of the node may know of the members.
+    pub(crate) fn observation(&self) -> &Arc<Mutex<QuorumObservation>> {
+        &self.0.observation
     }
 
     /// This node.

@@ -8,15 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::evaluation::BROKER_FETCH_TIMEOUT_MS;
-use super::partition_problems::{PartitionProblems, ReplicationLink};
+use super::partition_problems::ReplicationLink;
 use super::recent_events::RecentEvents;
-use super::{ClusterCondition, is_observer};
-use crate::ids::{BrokerId, Millis};
-use crate::image::{BrokerRegistration, Image};
+use super::refusals::refused_broker_ids;
+use super::{ClusterCondition, HealthEvidence, is_observer};
+use crate::ids::{BrokerEpoch, BrokerId, Millis};
+use crate::image::Image;
 use crate::rules::maintenance::broker_reliability::report_timeout_ms;
 use crate::settings::Settings;
 
+/// A broker that has not read the metadata log for longer than this has a problem. A new leader waits as long.
+pub(super) const BROKER_FETCH_TIMEOUT_MS: Millis = 30_000;
 /// A fenced broker runs if a heartbeat or a Fetch has arrived within this time. Heartbeats are 2 s apart by default.
 pub(super) const CONTACT_AGE_MS_MAX: Millis = 5_000;
 /// A broker may send its heartbeats half a session apart, and a slow commit delays the next one by this much.
@@ -28,12 +30,12 @@ pub(super) fn heartbeat_age_ms_max(settings: &Settings) -> Millis {
 }
 
 /// What a node knows of the brokers beside the image. Each part can be empty.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct BrokerEvidence {
     /// What the log has shown.
     pub(crate) events: Arc<RecentEvents>,
-    /// A recent scan of the partitions; `None`: the evaluation scans them.
-    pub(crate) partition_problems: Option<Arc<PartitionProblems>>,
+    /// The processes that this node has seen end.
+    pub(crate) ended_processes: BTreeSet<(BrokerId, BrokerEpoch)>,
     /// The time of the newest heartbeat of each broker.
     pub(crate) heartbeat_times: BTreeMap<BrokerId, Millis>,
     /// Whether brokers send their heartbeats to this node, so that a missing one means something.
@@ -60,31 +62,30 @@ pub(super) struct BrokerFaults {
     pub(super) flapping: BTreeSet<BrokerId>,
     /// Brokers that cannot register.
     pub(super) refused: BTreeSet<BrokerId>,
-    /// Fenced brokers whose processes send requests.
-    pub(super) running_fenced: BTreeSet<BrokerId>,
+    /// Brokers whose processes send requests, also if they are fenced or not registered.
+    pub(super) running: BTreeSet<BrokerId>,
+    /// Fenced brokers from whose hosts logins fail. Another client on such a host can cause that, too.
+    pub(super) failed_logins: BTreeSet<BrokerId>,
 }
 
 impl BrokerFaults {
-    /// Judges the brokers. Each of the `links` has a follower that is out of sync.
-    pub(super) fn find(
-        cluster: &ClusterCondition<'_>,
-        evidence: &BrokerEvidence,
-        links: &BTreeSet<ReplicationLink>,
-    ) -> Self {
-        let image = cluster.view.image;
+    pub(super) fn find(all_evidence: &HealthEvidence<'_>) -> Self {
+        let HealthEvidence { cluster, brokers: evidence, partitions, reports, .. } = all_evidence;
+        let (image, links) = (cluster.view.image, &partitions.under_replicated.links);
         let is_active = |id: &BrokerId| image.broker(*id).is_some_and(|broker| broker.is_active());
         let standstills = evidence.standstill_ms.iter();
         let stalled_brokers = standstills.filter(|(_, ms)| **ms > BROKER_FETCH_TIMEOUT_MS);
         let stalled_brokers = stalled_brokers.map(|(id, _)| *id).filter(is_active);
-        let diverged_brokers = cluster.diverged_brokers.iter().map(|diverged| diverged.broker);
-        let refused_brokers = cluster.refused_brokers.iter().map(|refusal| refusal.0);
-        let fenced_brokers = image.brokers().filter(|broker| broker.fenced);
-        let running_fenced = fenced_brokers.filter(|broker| has_contact(cluster, evidence, broker));
         let mut faults = Self {
             without_metadata: stalled_brokers.chain(brokers_without_fetches(cluster)).collect(),
             flapping: evidence.events.flapping_brokers(cluster.now).into_iter().collect(),
-            refused: diverged_brokers.chain(refused_brokers).collect(),
-            running_fenced: running_fenced.map(|broker| broker.id).collect(),
+            refused: refused_broker_ids(all_evidence),
+            running: running_brokers(cluster, evidence),
+            failed_logins: reports
+                .iter()
+                .flat_map(|it| &it.failed_logins)
+                .map(|id| BrokerId(*id))
+                .collect(),
             ..Self::default()
         };
         faults.unconfirmed = unconfirmed_brokers(cluster, evidence);
@@ -126,18 +127,19 @@ impl BrokerFaults {
     }
 }
 
-/// Whether a request of this broker has arrived lately, and after it was fenced or registered.
-fn has_contact(
+/// The brokers of which a request has arrived lately, and after they were fenced or registered.
+fn running_brokers(
     cluster: &ClusterCondition<'_>,
     evidence: &BrokerEvidence,
-    broker: &BrokerRegistration,
-) -> bool {
-    let rows = cluster.replicas.iter().filter(|replica| replica.id == broker.id);
-    let heartbeat_time = evidence.heartbeat_times.get(&broker.id).copied();
-    let mut times = rows.map(|replica| replica.last_fetch_ms).chain(heartbeat_time);
-    // The last requests of a broker that has shut down can follow its fencing.
-    !broker.in_controlled_shutdown
-        && times.any(|time| time > broker.stamp.time && cluster.now - time <= CONTACT_AGE_MS_MAX)
+) -> BTreeSet<BrokerId> {
+    let fetches = cluster.replicas.iter().map(|row| (&row.id, &row.last_fetch_ms));
+    let requests = fetches.chain(&evidence.heartbeat_times).filter(|(id, time)| {
+        // The last requests of a broker that has shut down can follow its fencing.
+        let broker = cluster.view.image.broker(**id);
+        cluster.now - **time <= CONTACT_AGE_MS_MAX
+            && broker.is_none_or(|it| !it.in_controlled_shutdown && **time > it.stamp.time)
+    });
+    requests.map(|(id, _)| *id).collect()
 }
 
 /// Unfenced brokers without a recent heartbeat. A Fetch does not count, because a new process sends one while the registration

@@ -7,8 +7,8 @@ use expect_test::{Expect, expect};
 use super::broker_faults::CONTACT_AGE_MS_MAX;
 use super::recent_events::{DROP_AGE_MS_MIN, RECENT_MS};
 use super::*;
-use crate::ids::ConfigResource;
 use crate::ids::directory;
+use crate::ids::{BrokerId, ConfigResource};
 use crate::records::batch::Batch;
 use crate::records::{BrokerRegistrationChangeRecord, PartitionChangeRecord, Record};
 use crate::rules::broker_changes::change_of;
@@ -66,7 +66,12 @@ impl WatchedCluster {
             now: self.cluster.now,
             leading_ms: 0,
         };
-        evaluate_with_evidence(&condition, &self.evidence).problems
+        let brokers = self.evidence.clone();
+        released_views::list_problems(&HealthEvidence {
+            brokers,
+            ..HealthEvidence::of(&condition, None)
+        })
+        .problems
     }
 
     fn names(&self) -> Vec<String> {
@@ -106,16 +111,17 @@ fn leader_that_drops_all_followers_is_named() {
     watched.cluster.advance_clocks(DROP_AGE_MS_MIN);
     watched.assert_problems(expect![[r#"
         under_min_isr_partitions t-0
-          Producers with acks=all are refused. Broker 1 runs, but is at fault: see its own problem.
+          Producers with acks=all are refused. Broker 1 has a problem of its own: repair that first.
         isolated_leaders 1
-          Broker 1 has dropped brokers 2, 3 from its ISRs. Check the network to its listener for replication. Move the leaders away from broker 1 with `yakt demote 1 --yes`. That can lose records that were written with acks=1.
+          Broker 1 has dropped brokers 2, 3 from its ISRs. Check the network and the firewalls at the listeners of broker 1. Move the leaders away from broker 1 with `yakt demote 1 --yes`. Do this only if you cannot repair the cause. That can lose records that were written with acks=1.
         under_replicated_partitions t-0
-          Replicas are out of sync. Broker 1 runs, but is at fault: see its own problem.
+          Replicas are out of sync. Broker 1 has a problem of its own: repair that first.
     "#]]);
     watched.set_isr(0, &[1], &[]);
     let hint = watched.hint("isolated_leaders");
     assert!(
-        hint.ends_with("Do not stop it: it has the only complete replica of 1 partition."),
+        hint.contains("Do not stop it: it has the only complete replica of 1 partition.")
+            && !hint.contains("demote"),
         "{hint}"
     );
     watched.set_isr(0, &[1, 2, 3], &[]);
@@ -129,17 +135,17 @@ fn broker_that_leaders_drop_is_named_with_the_partitions_that_it_leads() {
     watched.cluster.advance_clocks(DROP_AGE_MS_MIN);
     watched.assert_problems(expect![[r#"
         under_replicated_partitions t-1
-          Replicas are out of sync. Replication fails between brokers that run: leader 2 has dropped broker 1. Check the network between them, their disks and their load.
+          Replicas are out of sync. Replication fails between brokers that run: leader 2 has dropped broker 1. Check the disks, the network and the load of brokers 1, 2.
     "#]]);
     watched.set_isr(2, &[3, 2], &[]);
     watched.cluster.advance_clocks(DROP_AGE_MS_MIN);
     watched.assert_problems(expect![[r#"
         partitions_of_dropped_brokers t-0
-          They may take no writes, although their replicas are in sync. Move the leaders away from broker 1 with `yakt demote 1 --yes`.
+          They may take no writes, although their replicas are in sync. Broker 1 has a problem of its own: repair that first.
         dropped_brokers 1
-          Broker 1 was dropped by brokers 2, 3, and leads 1 partition. Move the leaders away from broker 1 with `yakt demote 1 --yes`. Check its disks, its network and its load.
+          Broker 1 was dropped by brokers 2, 3, and leads 1 partition. Move the leaders away from broker 1 with `yakt demote 1 --yes`. Check the disks, the network and the load of broker 1.
         under_replicated_partitions t-1,t-2
-          Replicas are out of sync. Broker 1 runs, but is at fault: see its own problem.
+          Replicas are out of sync. Broker 1 has a problem of its own: repair that first.
     "#]]);
     // Cut off in both directions, it is still the only one at fault.
     watched.set_isr(0, &[1], &[2, 3]);
@@ -174,7 +180,10 @@ fn restarted_broker_is_advised_by_its_state_and_is_not_blamed() {
     let advice = |watched: &WatchedCluster| {
         watched.hint("under_replicated_partitions").replace("Replicas are out of sync. ", "")
     };
-    let start = "Start broker 1, or restore its connection to the controllers.";
+    assert!(advice(&watched).starts_with("Check whether broker 1 runs."), "it is only silent");
+    let epoch = watched.cluster.image.broker(BrokerId(1)).unwrap().epoch;
+    watched.evidence.ended_processes.insert((BrokerId(1), epoch));
+    let start = "Start broker 1. If it exits or stays fenced, its log says why.";
     assert_eq!(advice(&watched), start, "the heartbeat preceded the crash");
     watched.cluster.advance_clocks(1);
     watched.evidence.heartbeat_times.insert(BrokerId(1), watched.cluster.now);
@@ -202,7 +211,7 @@ fn broker_flaps_after_three_failures_until_it_is_stopped_or_stable() {
     assert_eq!(counts, [0, 0, 0, 0, 0, 1, 1, 0, 0, 0, 1]);
     assert!(watched.hint("flapping_brokers").contains("Stop broker 1 if `yakt can-stop 1` agrees"));
     watched.set_fenced(1, 1, false);
-    assert!(watched.hint("fenced_brokers").starts_with("Broker 1 has a problem of its own."));
+    assert!(watched.hint("fenced_brokers").starts_with("Check whether broker 1 runs."));
     watched.cluster.advance_clocks(RECENT_MS);
     assert_eq!(watched.names(), ["fenced_brokers 1"]);
 }
@@ -247,13 +256,13 @@ fn offline_partitions_name_the_broker_that_they_wait_for() {
     watched.set_fenced(3, 1, false);
     watched.assert_problems(expect![[r#"
         offline_partitions t-0
-          Clients can neither read nor write. 1 partition waits for broker 3. Start broker 3, or restore its connection to the controllers. If a broker does not return, `yakt elect` shows the candidates and what an election could lose.
+          Clients can neither read nor write. 1 partition waits for broker 3. Check whether broker 3 runs. If it does not, start it. If it does, see its log, and check its connection to the controllers. If this lasts, `yakt elect` shows the candidates and what an election could lose. Only if broker 3 cannot return with its disks, elect other replicas with `yakt elect --yes`. That can lose the records that only the missing replicas have.
         offline_racks b
           Check the power and the network of brokers 2, 3. Stop no broker of another rack meanwhile.
         under_replicated_partitions t-0
-          Replicas are out of sync. Start brokers 2, 3, or restore their connection to the controllers.
+          Replicas are out of sync. Check whether brokers 2, 3 run. If one does not, start it. If it does, see its log, and check its connection to the controllers.
         fenced_brokers 2,3
-          Start brokers 2, 3, or restore their connection to the controllers. If a broker is lost permanently, run `yakt elect`, and then replace its replicas with `yakt decommission`.
+          Check whether brokers 2, 3 run. If one does not, start it. If it does, see its log, and check its connection to the controllers. If a broker is lost permanently, replace or decommission it: see docs/lost-broker.md. That can lose the records of which it has the only copy.
     "#]]);
     // Apache's controllers carry out no command of YAKt.
     watched.cluster.quorum.node_id = -1;
@@ -284,7 +293,7 @@ fn silent_listener_of_an_active_broker_is_named() {
     watched.evidence.silent_listeners.insert(BrokerId(1), "127.0.0.1:9001".parse().unwrap());
     watched.assert_problems(expect![[r#"
         unreachable_brokers 1
-          Broker 1: 127.0.0.1:9001. Check the firewalls. Clients may be cut off, too. Move the leaders away from broker 1 with `yakt demote 1 --yes`.
+          Clients may be cut off, too. Broker 1: 127.0.0.1:9001. Check the network and the firewalls at the listeners of broker 1. Move the leaders away from broker 1 with `yakt demote 1 --yes`.
     "#]]);
     watched.set_fenced(1, 1, true);
     assert_eq!(watched.names(), ["fenced_brokers 1"]);

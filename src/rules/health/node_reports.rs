@@ -4,12 +4,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::evaluation::is_unresponsive;
-use super::problem_kinds::KINDS;
-use super::{ClusterHealth, HealthProblem, NAMED_MAX, NodeCondition};
+use super::controller_problems::is_unresponsive;
+use super::diagnosis::Diagnosis;
+use super::problem_kinds::ProblemKind::{self, *};
+use super::remedy_actions::RemedyAction::{self, *};
+use super::{HealthEvidence, NAMED_MAX, NodeCondition};
 use crate::ids::{BrokerId, Millis, QuorumView};
-use crate::metrics::node_findings::{FindingKind, NodeFinding};
-use crate::text_escaping::escape_line;
+use crate::observations::node_findings::{FindingKind, NodeFinding};
+
+/// With less free space than this a disk is nearly full: the default retention of the metadata log may take as much. For
+/// small disks see [`low_disk_bytes`].
+pub const DISK_LOW_BYTES: u64 = 1 << 30;
+/// A disk is not nearly full while a larger part of it than one of this many is free.
+pub(super) const DISK_LOW_DIVISOR: u64 = 10;
+/// A certificate that expires within this time needs to be replaced.
+pub(super) const CERTIFICATE_WARNING_MS: Millis = 14 * 86_400_000;
 
 /// The report of one node. Older releases send and read only its condition.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,25 +46,20 @@ pub(crate) struct NodeReport {
     /// The sentence about another log that it has found, perhaps at a server that the leader does not know.
     #[serde(default)]
     pub(crate) divergence: Option<String>,
+    /// The fenced brokers from whose hosts logins have lately failed.
+    #[serde(default)]
+    pub(crate) failed_logins: Vec<i32>,
+    /// The keys of its file that protect records, with their values.
+    #[serde(default)]
+    pub(crate) defaults: BTreeMap<String, String>,
     /// Its release and commit. Releases before 0.3.0 send none.
     #[serde(default)]
     pub(crate) version: Option<String>,
 }
 
 impl NodeReport {
-    /// Its foreign and its denied brokers, each with the reason and the remedy.
-    pub(crate) fn refused_brokers(&self, cluster_id: &str) -> Vec<(BrokerId, String)> {
-        let refusal = |(broker, foreign_id): &(i32, String)| {
-            let reason = format!(
-                "It has the cluster id {}, but this cluster has {cluster_id}. If it belongs to another cluster, correct the \
-                 addresses of its controllers. If it has no data, empty its directories and format them with \
-                 `kafka-storage.sh format -t {cluster_id}`. Do not edit meta.properties: it would discard its partitions.",
-                escape_line(foreign_id)
-            );
-            (BrokerId(*broker), reason)
-        };
-        let denials = self.denied_brokers.iter().map(|(id, text)| (BrokerId(*id), text.clone()));
-        self.foreign_brokers.iter().map(refusal).chain(denials).collect()
+    pub(super) fn id(&self) -> BrokerId {
+        BrokerId(self.condition.node_id)
     }
 
     /// The notes in these reports, as sentences.
@@ -63,7 +67,7 @@ impl NodeReport {
         merge_observations(reports, FindingKind::Note)
     }
 
-    fn has_finding(&self, problem: &str) -> bool {
+    pub(super) fn has_finding(&self, problem: &str) -> bool {
         self.findings.iter().any(|finding| finding.problem == problem)
     }
 }
@@ -99,52 +103,67 @@ fn merge_observations<'a>(
     nodes_by_observation.into_iter().take(NAMED_MAX).map(sentence).collect()
 }
 
-impl ClusterHealth {
-    /// Adds one problem for each kind of finding in these reports. Its hint begins with what the nodes have observed.
-    pub(crate) fn add_findings(&mut self, reports: &[NodeReport]) {
-        self.remove_offline_controllers_with_slow_disks(reports);
-        for kind in KINDS {
-            let nodes = reports.iter().filter(|report| report.has_finding(kind.name));
-            let ids = nodes.clone().map(|report| BrokerId(report.condition.node_id));
-            let Some(problem) = HealthProblem::from_nodes(kind.name, ids) else { continue };
-            let observations = nodes.take(NAMED_MAX).filter_map(|report| {
-                let finding =
-                    report.findings.iter().find(|finding| finding.problem == kind.name)?;
-                Some(format!("Controller {}: {}. ", report.condition.node_id, finding.observation))
-            });
-            let hint = if kind.name == FindingKind::IneffectiveSetting.problem_name() {
-                merge_observations(reports, FindingKind::IneffectiveSetting).join(" ")
-            } else {
-                observations.collect::<String>() + kind.hint
-            };
-            self.insert(HealthProblem { hint: hint.into(), ..problem });
-        }
-    }
+/// The problems that the nodes have reported of themselves.
+pub(super) fn diagnose(evidence: &HealthEvidence<'_>) -> Vec<Option<Diagnosis>> {
+    let (nodes, now) = (evidence.cluster.nodes, evidence.cluster.now);
+    let nodes_with = |has_problem: &dyn Fn(&NodeCondition) -> bool| -> Vec<BrokerId> {
+        nodes.iter().filter(|it| has_problem(it)).map(|it| BrokerId(it.node_id)).collect()
+    };
+    let expires_soon = |it: &NodeCondition| {
+        it.certificate_ends_ms > 0 && it.certificate_ends_ms - now < CERTIFICATE_WARNING_MS
+    };
+    let mut problems = vec![
+        OldControllersActive
+            .when(nodes.iter().any(|it| it.old_controller_leads))
+            .map(|it| it.advise(StopOldControllers)),
+        LowDiskSpace.with_actions_at(&nodes_with(&is_short_of_disk_space), &[FreeDiskSpace]),
+        ExpiringCertificates.with_actions_at(&nodes_with(&expires_soon), &[ReplaceCertificate]),
+    ];
+    let findings = evidence.reports.iter().flat_map(|report| &report.findings);
+    let mut names: BTreeSet<_> = findings.map(|finding| &*finding.problem).collect();
+    names.remove(FindingKind::Note.problem_name());
+    problems.extend(names.into_iter().map(|name| diagnose_finding(evidence.reports, name)));
+    problems
+}
 
-    /// Adds the voters that respond to the leader, but have sent no report for a long time.
-    pub(crate) fn add_unreported_controllers(&mut self, voters: Vec<BrokerId>) {
-        if let Some(problem) = HealthProblem::from_nodes("unreported_controllers", voters) {
-            self.insert(problem);
+fn diagnose_finding(reports: &[NodeReport], name: &str) -> Option<Diagnosis> {
+    let (kind, reports) =
+        (ProblemKind::from_name(name), reports.iter().filter(|it| it.has_finding(name)));
+    let ids: Vec<_> = reports.clone().map(NodeReport::id).collect();
+    let problem = kind.of_nodes(ids.clone())?.edit(|it| it.name = name.to_owned().into());
+    // The reporting node is the target, unless it has only seen an effect of another one.
+    let (actions, targets): (&[RemedyAction], _) = match kind {
+        IneffectiveSettings => {
+            let detail = merge_observations(reports, FindingKind::IneffectiveSetting).join(" ");
+            return Some(problem.advise(CorrectSetting.with_detail(ids, &detail)));
         }
-    }
+        StalledCommits => (&[CheckControllerDisks, CheckControllerLinks], Vec::new()),
+        UnreachableAddresses => (&[CorrectAdvertisedAddress, CheckControllerLinks], Vec::new()),
+        FrequentElections => (&[CheckControllerPauses], Vec::new()),
+        SlowDisks | DamagedStorage => (&[CheckControllerDisks], ids),
+        SlowLinks => (&[CheckControllerLinks], ids),
+        NameResolution => (&[CheckNameServers], ids),
+        WrongClocks => (&[SynchronizeClocks], ids),
+        _ => (&[ReadControllerLogs], ids),
+    };
+    let observations = reports.take(NAMED_MAX).filter_map(|report| {
+        let finding = report.findings.iter().find(|finding| finding.problem == name)?;
+        Some(format!("Controller {}: {}.", report.condition.node_id, finding.observation))
+    });
+    Some(
+        problem
+            .state(observations)
+            .advise_all(actions.iter().map(|it| it.with_detail(targets.clone(), ""))),
+    )
+}
 
-    /// A voter whose disk hangs acknowledges nothing. It runs, so the advice to start it would be wrong.
-    fn remove_offline_controllers_with_slow_disks(&mut self, reports: &[NodeReport]) {
-        let slow_nodes = reports
-            .iter()
-            .filter(|report| report.has_finding(FindingKind::SlowDisk.problem_name()));
-        let slow_ids: Vec<_> =
-            slow_nodes.map(|report| report.condition.node_id.to_string()).collect();
-        let problems = std::mem::take(&mut self.problems).into_iter().filter_map(|problem| {
-            if problem.name != "offline_controllers" {
-                return Some(problem);
-            }
-            let (slow, offline): (Vec<_>, Vec<_>) =
-                problem.objects.into_iter().partition(|id| slow_ids.contains(id));
-            HealthProblem::new(&problem.name, problem.count - slow.len(), offline)
-        });
-        self.problems = problems.collect();
-    }
+/// With less free space than this a disk of this size is nearly full.
+pub fn low_disk_bytes(size: Option<u64>) -> u64 {
+    size.map_or(DISK_LOW_BYTES, |size| DISK_LOW_BYTES.min(size / DISK_LOW_DIVISOR))
+}
+
+fn is_short_of_disk_space(node: &NodeCondition) -> bool {
+    node.disk_free_bytes.is_some_and(|free_bytes| free_bytes < low_disk_bytes(node.disk_size_bytes))
 }
 
 #[cfg(test)]
@@ -159,35 +178,6 @@ mod tests {
         let condition = NodeCondition { node_id, ..NodeCondition::default() };
         let findings = findings.iter().map(finding).collect();
         NodeReport { condition, findings, ..NodeReport::default() }
-    }
-
-    #[test]
-    fn findings_become_problems_in_the_order_of_their_kinds() {
-        let problems = [
-            HealthProblem::new("offline_partitions", 1, ["a-0".to_owned()]),
-            HealthProblem::from_nodes("offline_controllers", [BrokerId(2), BrokerId(3)]),
-        ];
-        let mut health = ClusterHealth {
-            problems: problems.into_iter().flatten().collect(),
-            ..ClusterHealth::default()
-        };
-        health.add_findings(&[
-            report(1, &[("stalled_commits", "no commit"), ("slow_disks", "syncs take 900 ms")]),
-            report(2, &[("slow_disks", "a sync hangs"), ("of_a_later_release", "unknown")]),
-        ]);
-        let line =
-            |problem: &HealthProblem| format!("{} {}", problem.name, problem.objects.join(","));
-        let lines: Vec<_> = health.problems.iter().map(line).collect();
-        let expected = [
-            "stalled_commits 1",
-            "offline_partitions a-0",
-            "slow_disks 1,2",
-            "offline_controllers 3",
-        ];
-        assert_eq!(lines, expected);
-        assert_eq!(health.status(), "critical");
-        let hint = &health.problems[2].hint;
-        assert!(hint.starts_with("Controller 1: syncs take 900 ms. Controller 2: a sync hangs. "));
     }
 
     #[test]
@@ -221,9 +211,7 @@ mod tests {
         let (first, second) = (("ineffective_settings", "a=2"), ("ineffective_settings", "b=1"));
         let reports =
             [report(1, &[first, second]), report(2, &[first]), report(3, &[("notes", "c=3")])];
-        let mut health = ClusterHealth::default();
-        health.add_findings(&reports);
-        let [problem] = &health.problems[..] else { panic!("{health:?}") };
+        let (problem, _) = diagnose_finding(&reports, first.0).unwrap().finish();
         assert_eq!(problem.hint, "Controllers 1, 2: a=2. Controller 1: b=1.");
         assert_eq!(NodeReport::notes(&reports), ["Controller 3: c=3."]);
     }
@@ -244,7 +232,7 @@ mod tests {
             IneffectiveSetting,
         ];
         for name in kinds.map(FindingKind::problem_name) {
-            assert!(KINDS.iter().any(|kind| kind.name == name), "{name}");
+            assert_ne!(ProblemKind::from_name(name), OfLaterRelease, "{name}");
         }
     }
 }

@@ -15,7 +15,10 @@ use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 use crate::rules::offline_partitions::{awaited_brokers, is_deferred};
 use crate::text_escaping::escape_line;
 
-use super::{HealthProblem, NAMED_MAX};
+use super::NAMED_MAX;
+use super::diagnosis::Diagnosis;
+use super::problem_kinds::ProblemKind;
+use super::remedy_actions::RemedyAction::{CheckLogDirs, ReplaceBrokerDisk};
 
 /// The ids of the failed log directories that have replicas, by broker.
 pub type FailedLogDirs = BTreeMap<BrokerId, BTreeSet<Uuid>>;
@@ -36,7 +39,7 @@ pub(crate) struct PartitionProblems {
     pub(super) under_min_isr: MissingReplicas,
     /// Some replicas are out of sync.
     pub(super) under_replicated: MissingReplicas,
-    pub(super) failed_dirs: FailedLogDirs,
+    pub(crate) failed_dirs: FailedLogDirs,
 }
 
 /// Partitions with replicas that are out of sync, and the brokers of these replicas.
@@ -115,11 +118,11 @@ impl PartitionProblems {
     }
 }
 
-/// The hint for failed log directories. It names them by their paths, or by their ids where the path is unknown.
-pub(super) fn failed_dirs_hint(
+/// The problem of failed log directories. It names them by their paths, or by their ids where the path is unknown.
+pub(super) fn failed_log_dirs(
     dirs: &FailedLogDirs,
     paths: &BTreeMap<BrokerId, Vec<String>>,
-) -> String {
+) -> Option<Diagnosis> {
     let format_id = |id: &Uuid| match *id {
         directory::LOST => "a directory that failed before the broker started".to_owned(),
         id => format!("directory.id {}", base64(id)),
@@ -131,10 +134,12 @@ pub(super) fn failed_dirs_hint(
             }
             None => ids.iter().take(NAMED_MAX).map(format_id).collect(),
         };
-        format!("Broker {}: {}. ", broker.0, names.join(", "))
+        format!("Broker {}: {}.", broker.0, names.join(", "))
     };
-    dirs.iter().take(NAMED_MAX).map(format_broker).collect::<String>()
-        + "Replace the disk and restart the broker, or move the replicas to other brokers with `yakt rebalance`."
+    let brokers: Vec<_> = dirs.keys().copied().collect();
+    let problem =
+        ProblemKind::FailedLogDirs.with_actions_at(&brokers, &[CheckLogDirs, ReplaceBrokerDisk])?;
+    Some(problem.state(dirs.iter().take(NAMED_MAX).map(format_broker)))
 }
 
 /// `min.insync.replicas` counts up to the number of replicas (`Partition.effectiveMinIsr`, 4.3.1).
@@ -173,7 +178,7 @@ impl NamedPartitions {
         }
     }
 
-    pub(super) fn to_problem(&self, name: &str) -> Option<HealthProblem> {
-        HealthProblem::new(name, self.count, self.names.iter().cloned())
+    pub(super) fn to_problem(&self, kind: ProblemKind) -> Option<Diagnosis> {
+        (self.count > 0).then(|| kind.of(self.count, self.names.iter().cloned()))
     }
 }

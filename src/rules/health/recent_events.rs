@@ -5,8 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::HealthProblem;
+use super::diagnosis::Diagnosis;
 use super::partition_problems::NamedPartitions;
+use super::problem_kinds::ProblemKind;
 use crate::ids::{BrokerId, Millis, Offset, PartitionIndex, Stamp, TopicId};
 use crate::image::Image;
 use crate::image::partition::NO_LEADER_CHANGE;
@@ -186,8 +187,8 @@ impl RecentEvents {
     }
 
     /// The problem of the recent unclean elections.
-    pub(super) fn unclean_elections_problem(&self, now: Millis) -> Option<HealthProblem> {
-        let problem = self.unclean_partitions.to_problem("unclean_elections");
+    pub(super) fn unclean_elections_problem(&self, now: Millis) -> Option<Diagnosis> {
+        let problem = self.unclean_partitions.to_problem(ProblemKind::UncleanElections);
         problem.filter(|_| now - self.last_unclean_time <= RECENT_MS)
     }
 }

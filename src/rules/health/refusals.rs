@@ -1,4 +1,4 @@
-//! The problems that follow from refused requests: brokers that the ACLs lock out, and internal topics that cannot be created.
+//! The problems that follow from refused requests: brokers that cannot register, and internal topics that cannot be created.
 //!
 //! Any client can send a request with the id of a broker. So a denial is a lockout only if its principal has acted as a broker,
 //! and no longer may. Any other denial is a claim of that id, which is no problem and has no remedy.
@@ -6,15 +6,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::broker_faults::heartbeat_age_ms_max;
-use super::{ClusterHealth, HealthProblem, NAMED_MAX, NodeReport};
+use super::diagnosis::Diagnosis;
+use super::problem_kinds::ProblemKind::*;
+use super::remedy_actions::RemedyAction::*;
+use super::{HealthEvidence, NAMED_MAX, NodeReport};
 use crate::ids::{ApiKey, BrokerId};
 use crate::image::Image;
-use crate::metrics::refusals::{BrokerLogins, ClientIdentity, RETRY_PAUSE_MS_MAX};
+use crate::observations::refusals::{BrokerLogins, ClientIdentity, RETRY_PAUSE_MS_MAX};
 use crate::rules::authorize::RequestAuthorizer;
 use crate::rules::client_endpoints::{own_address, voter_address};
 use crate::rules::{Caller, CallerKind, ReadContext};
 use crate::settings::listeners::join;
-use crate::text_escaping::escape_line;
+use crate::text_escaping::{escape_line, quote_shell_argument};
 use crate::time_and_random::Ticks;
 
 impl NodeReport {
@@ -102,31 +105,68 @@ fn kafka_caller(view: &ReadContext<'_>, client: &ClientIdentity) -> Caller {
     Caller { principal: client.principal.clone(), ..caller }
 }
 
-impl ClusterHealth {
-    /// Adds the claims of the ids of fenced brokers to the hint for these brokers, which may have changed their login.
-    pub(crate) fn add_claims(&mut self, image: &Image, reports: &[NodeReport]) {
-        if let Some(problem) = self.problems.iter_mut().find(|it| it.name == "fenced_brokers") {
-            for claim in NodeReport::claims(reports, image, true) {
-                problem.hint = format!("{} {claim}", problem.hint).into();
-            }
-        }
-    }
+pub(super) fn diagnose(evidence: &HealthEvidence<'_>) -> Vec<Option<Diagnosis>> {
+    let cluster = evidence.cluster;
+    let diverged = || cluster.diverged_brokers.iter().map(|it| it.broker);
+    let topics = evidence
+        .refused_topics
+        .iter()
+        .filter(|it| cluster.view.image.topic_by_name(it.0).is_none());
+    let explanations = topics.clone().map(|(_, text)| AllowInternalTopic.with_detail([], text));
+    vec![
+        DivergedBrokers.of_nodes(diverged()).map(|it| {
+            it.advise(MountControllerDisks)
+                .advise(RecoverQuorum)
+                .advise(AdmitDivergedBroker.at(diverged()))
+        }),
+        refused_brokers(evidence, &(&refused_broker_ids(evidence) - &diverged().collect())),
+        RefusedInternalTopics.of_names(topics.map(|it| it.0)).map(|it| it.advise_all(explanations)),
+    ]
+}
 
-    /// Adds these refused internal topics with their explanations, unless they exist by now.
-    pub(crate) fn add_refused_topics(&mut self, image: &Image, mut topics: Vec<(&str, String)>) {
-        topics.retain(|(topic, _)| image.topic_by_name(topic).is_none());
-        let (names, explanations): (Vec<_>, Vec<_>) = topics.into_iter().unzip();
-        let objects = names.iter().map(|name| (*name).to_owned());
-        if let Some(problem) = HealthProblem::new("refused_internal_topics", names.len(), objects) {
-            self.insert(problem.with_hint(explanations));
-        }
-    }
+/// The brokers that cannot register, for whatever reason.
+pub(super) fn refused_broker_ids(evidence: &HealthEvidence<'_>) -> BTreeSet<BrokerId> {
+    let reported =
+        evidence.reports.iter().flat_map(|it| it.foreign_brokers.iter().chain(&it.denied_brokers));
+    let refused = evidence.cluster.refused_brokers.iter().map(|it| it.0);
+    let diverged = evidence.cluster.diverged_brokers.iter().map(|it| it.broker);
+    reported.map(|it| BrokerId(it.0)).chain(refused).chain(diverged).collect()
+}
+
+/// The remedy is that for the first of these brokers.
+fn refused_brokers(evidence: &HealthEvidence<'_>, ids: &BTreeSet<BrokerId>) -> Option<Diagnosis> {
+    let (id, problem) = (*ids.first()?, RefusedBrokers.of_nodes(ids.clone())?);
+    let reported = |list: fn(&NodeReport) -> &Vec<(i32, String)>| {
+        evidence.reports.iter().flat_map(list).rfind(|it| it.0 == id.0).map(|it| &it.1)
+    };
+    Some(if let Some(explanation) = reported(|it| &it.denied_brokers) {
+        problem.advise(GrantClusterAction.with_detail([id], explanation))
+    } else if let Some(foreign_id) = reported(|it| &it.foreign_brokers) {
+        let (foreign_id, own_id) =
+            (escape_line(foreign_id), &evidence.cluster.view.settings.cluster_id);
+        let is_taken = evidence.cluster.view.image.broker(id).is_some_and(|it| !it.fenced);
+        let other_process =
+            is_taken.then(|| "That is another process than the registered broker.".to_owned());
+        problem
+            .state([format!(
+                "Broker {}: It has the cluster id {foreign_id}, but this cluster has {own_id}.",
+                id.0
+            )])
+            .state(other_process)
+            .advise(CorrectBrokersControllers.at([id]))
+            .advise(
+                (!is_taken).then(|| FormatBroker.with_detail([id], &quote_shell_argument(own_id))),
+            )
+    } else {
+        let (_, reason) = evidence.cluster.refused_brokers.iter().find(|it| it.0 == id)?;
+        problem.advise(CorrectRegistration.with_detail([id], reason))
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::metrics::refusals::DeniedRequest;
+    use crate::observations::refusals::DeniedRequest;
     use crate::records::AccessControlEntryRecord;
     use crate::rules::acls::{ALL, ALLOW, CLUSTER, CLUSTER_NAME};
     use crate::rules::test_cluster::TestCluster;

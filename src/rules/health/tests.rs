@@ -1,17 +1,21 @@
 //! Each problem, and a cluster without any.
 
-use super::evaluation::{
-    BROKER_FETCH_TIMEOUT_MS, CERTIFICATE_WARNING_MS, DISK_LOW_DIVISOR, VOTER_FETCH_TIMEOUT_MS,
-};
+use std::collections::BTreeSet;
+
+use super::broker_faults::BROKER_FETCH_TIMEOUT_MS;
+use super::controller_problems::VOTER_FETCH_TIMEOUT_MS;
+use super::node_reports::{CERTIFICATE_WARNING_MS, DISK_LOW_DIVISOR};
 use super::*;
-use crate::ids::{ConfigResource, DivergedBroker, Millis, ReplicaState, Uuid, Voter};
+use crate::ids::{BrokerId, ConfigResource, DivergedBroker, Millis, ReplicaState, Uuid, Voter};
 use crate::rules::kafka_3_9;
+use crate::rules::moves::report::{MoveState, MovesReport};
+use crate::rules::moves::summary::OperationKind;
 use crate::rules::test_cluster::TestCluster;
 
 const MINUTE_MS: Millis = 60_000;
 
 /// A cluster without problems: three voters, three brokers, and a topic that needs two replicas in sync.
-fn healthy_cluster() -> TestCluster {
+pub(super) fn healthy_cluster() -> TestCluster {
     let mut cluster = TestCluster::new()
         .with_brokers(3)
         .with_topic("a-b", &[&[1, 2, 3], &[2, 3, 1]])
@@ -69,7 +73,11 @@ fn problems_after_edit(
     .problems
 }
 
-fn replica_state(voter: &Voter, last_fetch_ms: Millis, last_caught_up_ms: Millis) -> ReplicaState {
+pub(super) fn replica_state(
+    voter: &Voter,
+    last_fetch_ms: Millis,
+    last_caught_up_ms: Millis,
+) -> ReplicaState {
     let Voter { id, directory_id, .. } = voter;
     ReplicaState {
         id: *id,
@@ -81,7 +89,7 @@ fn replica_state(voter: &Voter, last_fetch_ms: Millis, last_caught_up_ms: Millis
 }
 
 /// Name, count and objects of each problem.
-fn format_problems(problems: &[HealthProblem]) -> Vec<String> {
+pub(super) fn format_problems(problems: &[HealthProblem]) -> Vec<String> {
     let line = |problem: &HealthProblem| {
         format!("{} {}: {}", problem.name, problem.count, problem.objects.join(" "))
     };
@@ -131,15 +139,14 @@ fn failed_log_dir_is_named_by_id_or_path() {
         ["failed_log_dirs 1: 2", "under_replicated_partitions 1: a-b-0"]
     );
     let id = crate::rules::test_cluster::directory_id(2);
-    assert!(
-        problems[0]
-            .hint
-            .starts_with(&format!("Broker 2: directory.id {}. Replace", crate::ids::base64(id)))
-    );
+    assert!(problems[0].hint.starts_with(&format!(
+        "Broker 2: directory.id {}. The broker's log",
+        crate::ids::base64(id)
+    )));
     let failed_dirs = [(BrokerId(2), [id].into())].into();
     let mut health = ClusterHealth { problems, failed_dirs, ..ClusterHealth::default() };
     health.add_log_dir_paths(&[(BrokerId(2), vec!["/data/1".to_owned()])].into());
-    assert!(health.problems[0].hint.starts_with("Broker 2: /data/1. Replace"));
+    assert!(health.problems[0].hint.starts_with("Broker 2: /data/1. The broker's log"));
     // A broker that starts with new disks has not assigned its replicas to them yet.
     assert!(
         problems_after_edit(&cluster.with_fenced_brokers(&[2]), |_| {})

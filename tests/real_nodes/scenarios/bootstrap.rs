@@ -81,3 +81,24 @@ fn foreign_node_does_not_block_bootstrap() {
         });
     }
 }
+
+#[test]
+fn replaced_voter_with_slow_name_servers_logs_its_start_only_with_its_vote() {
+    simulate(Setup::voters(3), async |cluster| {
+        let (leader, _) = cluster.form_quorum().await;
+        let host = cluster.others(leader)[0];
+        sleep_ms(1_000).await;
+        cluster.kill_nodes(&[host]).await;
+        cluster.wipe_disk(host);
+        let start_lines =
+            || world::logged_lines(&format!("Kafka Server started: controller {}", host.0));
+        // The others do not reach it either, as if its name had a new address.
+        let faults = [SlowLookups { ms: 10_000 }, Cut];
+        let [_, cut] = faults.map(|kind| cluster.begin(kind.at(Scope::Node(Role::Node(host)))));
+        cluster.start_nodes(&[host]).await;
+        sleep_ms(20_000).await;
+        cluster.end(cut);
+        let line = wait_for("its second start line", || start_lines().get(1).cloned()).await;
+        assert!(line.ends_with("is a voter, and has caught up"), "{line}");
+    });
+}

@@ -2,6 +2,7 @@
 //! created by accident. If an administrator has created one, the two are never mixed.
 
 use super::*;
+use crate::rules::health::ProblemKind;
 
 const WIPED: [Host; 2] = [Host(1), Host(2)];
 const KEPT: Host = Host(3);
@@ -94,7 +95,8 @@ fn logs_with_the_same_epoch_are_reported_and_keep_working() {
         sleep_ms(3_500).await;
         for host in cluster.hosts() {
             let health = cluster.clients.status(host).await.unwrap().flatten().unwrap();
-            let summary = health.problem("diverged_controllers").unwrap().summary.to_lowercase();
+            let summary =
+                health.problem(ProblemKind::DivergedControllers).unwrap().summary.to_lowercase();
             assert!((1..=3).all(|id| summary.contains(&format!("controller {id}"))), "{summary}");
             cluster.write(host, 1).await;
         }

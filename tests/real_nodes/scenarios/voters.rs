@@ -226,3 +226,42 @@ fn learner_is_added_again_at_new_address() {
         within_ms(20, cluster.wait_for_voters(&[leader, Host(3)])).await;
     });
 }
+
+#[test]
+fn history_names_who_has_added_and_removed_a_voter() {
+    simulate(Setup::voters(1), async |cluster| {
+        let (leader, _) = cluster.form_quorum().await;
+        cluster.add_spare_node(Host(2));
+        cluster.start_nodes(&[Host(2)]).await;
+        cluster.add_voter(leader, Host(2)).await.unwrap();
+        cluster.wait_for_voters(&cluster.hosts()).await;
+        assert_eq!(cluster.remove_voter(leader, Host(2)).await, 0);
+        cluster.wait_for_voters(&[leader]).await;
+        let batches =
+            cluster.read(leader, |it| it.log.history().unwrap().logged(0, 1 << 20).unwrap());
+        let origins = batches.iter().filter(|it| it.batch.is_control()).flat_map(|it| &it.origins);
+        let authors: Vec<_> =
+            origins.map(|(_, it)| format!("{:?} {}", it.source, it.principal)).collect();
+        let expected =
+            ["Kafka(AddRaftVoter) User:ANONYMOUS", "Kafka(RemoveRaftVoter) User:ANONYMOUS"];
+        assert_eq!(authors[authors.len() - 2..], expected);
+    });
+}
+
+#[test]
+fn status_is_not_healthy_until_a_replaced_voter_has_its_vote() {
+    simulate(Setup::voters(3), async |cluster| {
+        let (leader, _) = cluster.form_quorum().await;
+        let host = cluster.others(leader)[0];
+        cluster.clients.write_megabyte(leader).await.unwrap();
+        cluster.kill_nodes(&[host]).await;
+        cluster.wipe_disk(host);
+        cluster.begin(Thin { kbit_per_second: 1_000 }.at(Scope::Node(Role::Node(host))));
+        cluster.start_nodes(&[host]).await;
+        cluster.wait_for_voters(&cluster.others(host)).await;
+        sleep_ms(1_000).await;
+        let problems = cluster.clients.status(leader).await.unwrap().flatten().unwrap().problems;
+        assert!(problems.iter().any(|it| it.hint.contains("is being added")), "{problems:?}");
+        cluster.wait_for_voters(&cluster.hosts()).await;
+    });
+}

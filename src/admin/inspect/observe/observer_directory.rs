@@ -23,7 +23,7 @@ use crate::files::{create_directory, read_small_file, rename_file, temp_path, wr
 use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
 use crate::format::directory_locks::LockedDirectory;
 use crate::ids::Millis;
-use crate::metrics::observer_report::HistoryGap;
+use crate::observations::observer_report::HistoryGap;
 use crate::records::batch::Batch;
 use crate::settings::{Settings, parse_properties};
 

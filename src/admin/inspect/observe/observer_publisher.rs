@@ -15,8 +15,8 @@ use crate::feed::metadata_log::MetadataLog;
 use crate::ids::{Millis, NO_BROKER, QuorumView, ReplicaState};
 use crate::image::Image;
 use crate::locks::lock;
-use crate::metrics::Metrics;
-use crate::metrics::observer_report::ObserverReport;
+use crate::observations::NodeObservations;
+use crate::observations::observer_report::ObserverReport;
 use crate::time_and_random::{Clock, SystemClock};
 
 /// A state that was not confirmed for longer is outdated. It is below the time after which a silent voter is a problem.
@@ -30,7 +30,7 @@ pub(super) const LOADING: &str = "it is loading the metadata";
 pub(crate) struct ObserverPublisher {
     sender: Arc<watch::Sender<Arc<PublishedState>>>,
     /// They hold the report.
-    metrics: Arc<Metrics>,
+    observations: Arc<NodeObservations>,
     clock: Arc<dyn Clock>,
 }
 
@@ -43,7 +43,7 @@ impl ObserverPublisher {
         let state = PublishedState { image, log, quorum, ..PublishedState::default() };
         let publisher = Self {
             sender: Arc::new(watch::Sender::new(Arc::new(state))),
-            metrics: Arc::default(),
+            observations: Arc::default(),
             clock: Arc::new(SystemClock::new()),
         };
         publisher.mark_stale(LOADING.to_owned());
@@ -62,16 +62,16 @@ impl ObserverPublisher {
         Arc::clone(&self.clock)
     }
 
-    pub(crate) fn metrics(&self) -> Arc<Metrics> {
-        Arc::clone(&self.metrics)
+    pub(crate) fn observations(&self) -> Arc<NodeObservations> {
+        Arc::clone(&self.observations)
     }
 
     pub(crate) fn report(&self) -> ObserverReport {
-        lock(&self.metrics.observer).clone()
+        lock(&self.observations.observer).clone()
     }
 
     pub(super) fn edit_report(&self, edit: impl FnOnce(&mut ObserverReport)) {
-        edit(&mut lock(&self.metrics.observer));
+        edit(&mut lock(&self.observations.observer));
     }
 
     /// Readers see a metadata transaction only after its end.
@@ -130,7 +130,7 @@ impl ObserverPublisher {
 
     fn publish_age(&self) {
         let now = self.clock.now();
-        let mut report = lock(&self.metrics.observer);
+        let mut report = lock(&self.observations.observer);
         let confirmed_at = report.confirmed_at;
         if confirmed_at.is_some_and(|time| (now - time).abs() > AGE_MS_MAX) {
             let reason = || "the active controller does not answer in time".to_owned();

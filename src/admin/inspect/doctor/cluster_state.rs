@@ -1,0 +1,35 @@
+//! What the running controllers say of their quorum. A correct file does not show that.
+
+use super::Findings;
+use crate::admin::inspect::status::status_from_yakt;
+use crate::client::kafka_client::BootstrapControllers;
+use crate::ids::BrokerId;
+use crate::rules::health::{DIFFERENT_DEFAULTS, HealthProblem, ProblemKind, ProblemSeverity};
+use crate::security::ConnectionSecurity;
+
+const CATEGORY: &str = "quorum";
+
+/// `servers` are the controllers that answer. Other checks report the errors of their connections.
+/// `running_node` is the node of the file, if it runs.
+pub(super) async fn check_cluster(
+    findings: &mut Findings,
+    security: &ConnectionSecurity,
+    servers: &[(String, u16)],
+    running_node: Option<BrokerId>,
+) {
+    let controllers =
+        BootstrapControllers { servers: servers.to_vec(), security: security.clone() };
+    let Ok(Some((status, details))) = status_from_yakt(&controllers).await else { return };
+    let problems = status.health.problems.into_iter();
+    let is_missed = |it: &HealthProblem| {
+        it.name == ProblemKind::OfflineControllers.name()
+            && running_node.is_some_and(|id| it.objects.contains(&id.0.to_string()))
+    };
+    let problems = problems.filter(|it| {
+        is_missed(it) || it.object_type == "controller" && it.severity == ProblemSeverity::Critical
+    });
+    let notes = details.notes.into_iter().filter(|note| note.starts_with(DIFFERENT_DEFAULTS));
+    for text in problems.map(|it| format!("{}. {}", it.summary, it.hint)).chain(notes) {
+        findings.add_warning(CATEGORY, text.trim_end_matches('.'));
+    }
+}

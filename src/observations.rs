@@ -1,0 +1,74 @@
+//! What a node has observed beside the metadata log. Elections, resignations, the readiness and the health take their evidence from
+//! here. The node owns one [`NodeObservations`], and passes it to the parts that observe or decide.
+
+mod broker_listeners;
+mod ended_processes;
+mod failed_logins;
+pub(crate) mod node_findings;
+pub(crate) mod observer_report;
+pub(crate) mod quorum_observation;
+pub(crate) mod refusals;
+mod refused_registrations;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use self::broker_listeners::BrokerListeners;
+use self::ended_processes::EndedProcesses;
+use self::failed_logins::FailedLogins;
+use self::node_findings::NodeFindings;
+use self::observer_report::ObserverReport;
+use self::quorum_observation::QuorumObservation;
+use self::refusals::{BrokerLogins, RefusedTopics};
+use self::refused_registrations::RefusedRegistrations;
+use crate::ids::BrokerId;
+use crate::locks::lock;
+use crate::time_and_random::Ticks;
+
+#[derive(Debug, Default)]
+pub(crate) struct NodeObservations {
+    /// What this node has found wrong with itself.
+    pub(crate) findings: NodeFindings,
+    pub(crate) quorum: Arc<Mutex<QuorumObservation>>,
+    /// Only `yakt observe` fills it.
+    pub(crate) observer: Mutex<ObserverReport>,
+    heartbeat_times: Mutex<BTreeMap<BrokerId, Ticks>>,
+    /// For how long the metadata of each broker has stood still, by its heartbeats.
+    pub(crate) metadata_standstill_ms: Mutex<BTreeMap<BrokerId, i64>>,
+    pub(crate) broker_listeners: BrokerListeners,
+    pub(crate) ended_processes: EndedProcesses,
+    /// Who has acted as a broker, and whom the ACLs have denied that.
+    pub(crate) broker_logins: BrokerLogins,
+    pub(crate) failed_logins: FailedLogins,
+    pub(crate) refused_registrations: RefusedRegistrations,
+    pub(crate) refused_topics: RefusedTopics,
+}
+
+impl NodeObservations {
+    /// The quorum starts first, and has these parts already.
+    pub(crate) fn new(findings: NodeFindings, quorum: Arc<Mutex<QuorumObservation>>) -> Self {
+        Self { findings, quorum, ..Self::default() }
+    }
+
+    pub(crate) fn note_heartbeat(&self, broker: BrokerId, time: Ticks) {
+        lock(&self.heartbeat_times).insert(broker, time);
+    }
+
+    /// The time of each broker's last heartbeat to this node.
+    pub(crate) fn heartbeats(&self) -> BTreeMap<BrokerId, Ticks> {
+        lock(&self.heartbeat_times).clone()
+    }
+
+    /// Removes unregistered brokers, if more brokers are stored than registered.
+    pub(crate) fn remove_unregistered(
+        &self,
+        registered_count: usize,
+        is_registered: impl Fn(BrokerId) -> bool,
+    ) {
+        let mut heartbeats = lock(&self.heartbeat_times);
+        if heartbeats.len() > registered_count {
+            heartbeats.retain(|broker, _| is_registered(*broker));
+            lock(&self.metadata_standstill_ms).retain(|broker, _| is_registered(*broker));
+        }
+    }
+}

@@ -1,0 +1,30 @@
+//! The hosts whose TLS handshakes or SASL logins have lately failed. Such a client has not said which broker it is.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Mutex;
+
+use crate::locks::lock;
+use crate::time_and_random::Ticks;
+
+/// Most hosts that are remembered. Further ones are ignored until these have expired.
+const HOSTS_MAX: usize = 2_000;
+/// A broker that runs tries again within this time.
+const AGE_MS_MAX: i64 = 30_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct FailedLogins(Mutex<BTreeMap<String, Ticks>>);
+
+impl FailedLogins {
+    pub(crate) fn note(&self, host: &str, now: Ticks) {
+        let mut hosts = lock(&self.0);
+        if hosts.len() < HOSTS_MAX || hosts.contains_key(host) {
+            hosts.insert(host.to_owned(), now);
+        }
+    }
+
+    pub(crate) fn recent_hosts(&self, now: Ticks) -> BTreeSet<String> {
+        let mut hosts = lock(&self.0);
+        hosts.retain(|_, time| now.ms_since(*time) <= AGE_MS_MAX);
+        hosts.keys().cloned().collect()
+    }
+}

@@ -1,0 +1,43 @@
+//! What a node knows of its place in the quorum, and of the other members. It knows this without a leader, too.
+
+use std::collections::BTreeMap;
+
+use crate::ids::BrokerId;
+
+/// The quorum writes these values. The health and the readiness read them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct QuorumObservation {
+    /// For how long the current sync has been running; 0 if there is none.
+    pub(crate) sync_running_ms: i64,
+    /// Whether this node is ready only as a voter.
+    pub(crate) needs_vote: bool,
+    /// Whether this node has a leader, and no member has another log. That of any other node then leaves it ready.
+    pub(crate) do_members_agree: bool,
+    /// Whether the newest membership of this node does not have its directory. An empty node has no membership.
+    pub(crate) is_no_member: bool,
+    /// The first other node that was seen with a log of this cluster.
+    pub(crate) log_holder: Option<BrokerId>,
+    /// The voters of the newest membership; two sets during a change.
+    pub(crate) voter_sets: Vec<Vec<BrokerId>>,
+    /// The members that are being added, and have no vote yet.
+    pub(crate) joining_members: Vec<BrokerId>,
+    /// The result of the last request to each other member. A request begins every two seconds.
+    pub(crate) contacts: BTreeMap<BrokerId, PeerContact>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum PeerContact {
+    /// It runs on a directory that the membership does not have.
+    OtherDirectory,
+    /// A node with another id, or of another cluster, answers at its address.
+    OtherNode,
+    /// TLS or the login has failed.
+    LoginFailed,
+    /// Its host refuses the connection.
+    ClosedPort,
+    /// There is no response, or its name cannot be resolved.
+    Silent,
+    /// It runs, and rejects this node: for its log, its directory or its release, or because it stops.
+    Rejects,
+    Answers,
+}

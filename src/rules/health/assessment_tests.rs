@@ -1,0 +1,187 @@
+//! The claims, and the remedies that follow from the evidence.
+
+use expect_test::expect;
+
+use super::assessment::ClaimState;
+use super::tests::{format_problems, healthy_cluster, replica_state};
+use super::*;
+use crate::ids::{BrokerId, ReplicaState};
+use crate::observations::node_findings::NodeFinding;
+use crate::observations::quorum_observation::{PeerContact, QuorumObservation};
+use crate::rules::test_cluster::{TestCluster, broker_ids};
+
+struct Observed {
+    replicas: Vec<ReplicaState>,
+    reports: Vec<NodeReport>,
+    brokers: BrokerEvidence,
+    quorum: QuorumObservation,
+}
+
+/// Assesses a cluster whose nodes have all just been heard, after an edit.
+fn assess_after(cluster: &TestCluster, edit: impl FnOnce(&mut Observed)) -> HealthAssessment {
+    let (now, voters) = (cluster.now, &cluster.quorum.voters);
+    let report = |node_id| NodeReport {
+        condition: NodeCondition { node_id, ..NodeCondition::default() },
+        defaults: protective_defaults(&cluster.settings),
+        ..NodeReport::default()
+    };
+    let heartbeat_times =
+        cluster.image.brokers().filter(|it| !it.fenced).map(|it| (it.id, now)).collect();
+    let mut observed = Observed {
+        replicas: voters.iter().map(|voter| replica_state(voter, now, now)).collect(),
+        reports: voters.iter().map(|voter| report(voter.id.0)).collect(),
+        brokers: BrokerEvidence {
+            heartbeat_times,
+            receives_heartbeats: true,
+            ..BrokerEvidence::default()
+        },
+        quorum: QuorumObservation {
+            voter_sets: vec![broker_ids(&[3000, 3001, 3002])],
+            ..QuorumObservation::default()
+        },
+    };
+    edit(&mut observed);
+    let Observed { replicas, reports, brokers, quorum } = observed;
+    let condition = ClusterCondition {
+        view: cluster.decision_context(0).view,
+        replicas: &replicas,
+        diverged_brokers: &[],
+        refused_brokers: &[],
+        divergence: None,
+        nodes: &[],
+        now,
+        leading_ms: 10_000,
+    };
+    let result = assess(&HealthEvidence {
+        reports: &reports,
+        brokers,
+        quorum,
+        ..HealthEvidence::of(&condition, None)
+    });
+    assert_eq!(open_claims(&result).is_empty(), result.health.status() == "healthy");
+    result
+}
+
+fn open_claims(assessment: &HealthAssessment) -> Vec<String> {
+    let claims = assessment.claims.iter().filter(|it| it.state != ClaimState::Confirmed);
+    claims.map(|it| format!("{} {:?}", it.name, it.state)).collect()
+}
+
+fn actions(assessment: &HealthAssessment) -> String {
+    let actions = assessment.remedies.iter().map(|it| format!("{} {:?}", it.action, it.targets));
+    actions.collect::<Vec<_>>().join(", ")
+}
+
+#[test]
+fn each_missing_piece_of_evidence_prevents_health() {
+    let mut cluster = healthy_cluster();
+    let claims = |edit: fn(&mut Observed)| open_claims(&assess_after(&cluster, edit)).join(", ");
+    assert_eq!(claims(|_| {}), "");
+    assert_eq!(claims(|it| it.reports.truncate(2)), "voters_have_no_fault Unknown");
+    assert_eq!(claims(|it| it.replicas.truncate(2)), "voters_follow Refuted");
+    assert_eq!(claims(|it| it.quorum.joining_members = broker_ids(&[4])), "voters_follow Refuted");
+    assert_eq!(claims(|it| it.brokers.heartbeat_times.clear()), "brokers_work Unknown");
+    assert_eq!(claims(|it| it.brokers = BrokerEvidence::default()), "brokers_work Unknown");
+    (cluster.quorum.active, cluster.quorum.leader) = (false, Some(BrokerId(3001)));
+    assert_eq!(open_claims(&assess_after(&cluster, |_| {})).len(), 6);
+}
+
+#[test]
+fn findings_become_problems_also_those_of_a_later_release() {
+    let finding =
+        |problem: &str| NodeFinding { problem: problem.into(), observation: "seen".into() };
+    let result = assess_after(&healthy_cluster(), |it| {
+        it.replicas.truncate(1);
+        it.reports[0].findings = ["stalled_commits", "slow_disks", "notes"].map(finding).into();
+        it.reports[1].findings = ["slow_disks", "new_kind"].map(finding).into();
+    });
+    let expected = [
+        "stalled_commits 1: 3000",
+        "slow_disks 2: 3000 3001",
+        "offline_controllers 1: 3002",
+        "new_kind 1: 3001",
+    ];
+    assert_eq!(format_problems(&result.health.problems), expected);
+    let first = causes_first(&result.health.problems, &result.remedies)[0];
+    assert!(
+        first
+            .hint
+            .starts_with("Controller 3000: seen. Controller 3001: seen. Check the metadata disks"),
+        "{first:?}"
+    );
+}
+
+#[test]
+fn remedy_without_a_leader_follows_from_the_answers_of_the_voters() {
+    use PeerContact::*;
+    let mut cluster = healthy_cluster();
+    (cluster.quorum.active, cluster.quorum.leader) = (false, None);
+    let with = |second, third| {
+        assess_after(&cluster, |it| {
+            it.quorum.contacts = [(BrokerId(3001), second), (BrokerId(3002), third)].into()
+        })
+    };
+    assert_eq!(
+        actions(&with(ClosedPort, Silent)),
+        "start_controllers [3001], check_controllers [3002], recover_quorum []"
+    );
+    assert_eq!(
+        actions(&with(LoginFailed, ClosedPort)),
+        "correct_controller_login [3001], start_controllers [3002]"
+    );
+    assert!(!actions(&with(Answers, ClosedPort)).contains("recover"));
+    expect!["A majority of the voters must run on their own directories, and reach each other. Controllers 3001, 3002 run on an empty or another data directory, and cannot vote. Controller 3000 has a copy of the metadata. If controllers 3001, 3002 still have their disks, stop all of them, mount these disks or correct log.dirs, and start them. Only if a majority of the voters has lost its disks permanently, use `yakt recover`: see docs/lost-quorum.md. That can lose the changes that the chosen copy of the metadata lacks."].assert_eq(&with(OtherDirectory, OtherDirectory).health.problems[0].hint);
+}
+
+#[test]
+fn broker_that_may_run_is_not_called_down() {
+    let cluster =
+        healthy_cluster().with_fenced_brokers(&[2]).with_partition_state("a-b", 0, &[1, 3], 1, &[]);
+    let silent = assess_after(&cluster, |_| {});
+    assert_eq!(actions(&silent), "check_brokers [2], check_brokers [2], replace_broker [2]");
+    assert_eq!(silent.remedies[0].problem, "fenced_brokers", "the cause comes first");
+    assert!(
+        silent.remedies[2].can_lose.is_some() && silent.remedies[2].text.contains("That can lose")
+    );
+    let refused = assess_after(&cluster, |it| it.reports[1].failed_logins = vec![1, 2]);
+    assert_eq!(actions(&refused), "correct_broker_login [2], correct_broker_login [2]");
+    assert_eq!(refused.health.problems[1].summary, "1 broker is fenced");
+}
+
+#[test]
+fn different_defaults_are_a_note_whose_values_need_describe_configs() {
+    let mut cluster = healthy_cluster();
+    let mut result = assess_after(&cluster, |it| {
+        it.reports[2].defaults.insert("default.replication.factor".into(), "2".into());
+        // An older release reports none.
+        it.reports[1].defaults.clear();
+    });
+    assert_eq!(result.health.status(), "healthy");
+    expect!["The voters differ in default.replication.factor: controller 3000 has 1; controller 3002 has 2. The leader applies its own file, so give all of them the same value."].assert_eq(&result.notes.join("\n"));
+    cluster.settings.authorizer_is_set = true;
+    result.hide_from(&cluster.decision_context(0).view);
+    assert!(matches!(&result.notes[..], [note] if !note.contains("factor")), "{result:?}");
+}
+
+#[test]
+fn text_of_a_client_becomes_no_command_and_no_placeholder() {
+    let result = assess_after(&healthy_cluster(), |it| {
+        it.reports[1].denied_brokers = vec![(7, "`rm {id}`".into())]
+    });
+    let remedy = &result.remedies[0];
+    assert_eq!(
+        (&*remedy.text, &remedy.command, remedy.grants_rights),
+        ("Broker 7: `rm {id}`", &None, true)
+    );
+}
+
+#[test]
+fn registered_broker_that_runs_is_never_advised_to_be_formatted() {
+    let with_foreign = |id| {
+        assess_after(&healthy_cluster(), |it| {
+            it.reports[1].foreign_brokers = vec![(id, "other".into())]
+        })
+    };
+    assert_eq!(actions(&with_foreign(1)), "correct_brokers_controllers [1]");
+    assert_eq!(actions(&with_foreign(7)), "correct_brokers_controllers [7], format_broker [7]");
+}

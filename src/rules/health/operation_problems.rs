@@ -1,0 +1,70 @@
+//! The problems of what operators have requested: demotions, moves, topic policies, and configurations that block an upgrade.
+
+use std::collections::BTreeSet;
+
+use super::diagnosis::Diagnosis;
+use super::evidence::HealthEvidence;
+use super::is_observer;
+use super::problem_kinds::ProblemKind::*;
+use super::remedy_actions::RemedyAction::*;
+use crate::rules::maintenance::demotions::Demotions;
+use crate::rules::moves::report::{MoveState, MovesReport, count_text};
+use crate::rules::moves::summary::OperationKind;
+use crate::rules::policy::{TopicPolicy, outdated_voters};
+use crate::rules::{ReadContext, kafka_3_9};
+
+pub(super) fn diagnose(evidence: &HealthEvidence<'_>) -> Vec<Option<Diagnosis>> {
+    let view = &evidence.cluster.view;
+    let mut problems = vec![
+        DemotedBrokers
+            .with_actions_at(&Demotions::of(view.image).demoted_brokers(), &[EndDemotion]),
+        evidence.moves.and_then(|(report, operations)| blocked_moves(report, operations)),
+    ];
+    if view.image.features().handed_over_by().is_none() {
+        let topics = kafka_3_9::topics_blocking_upgrade(view.image);
+        problems.push(TopicsBlockUpgrade.of_names(topics).map(|it| it.advise(RaiseSegmentBytes)));
+    }
+    problems.extend(evidence.policy.into_iter().flat_map(|policy| policy_problems(view, policy)));
+    problems
+}
+
+pub(super) fn blocked_moves(
+    report: &MovesReport,
+    operations: &[OperationKind],
+) -> Option<Diagnosis> {
+    let problem = BlockedMoves.of_names(operations.iter().map(|it| it.generic_name()))?;
+    (report.state == MoveState::Blocked).then(|| problem.advise(ShowMoves))
+}
+
+/// The state of the moves. It names no topic, because not every caller may see them.
+pub(super) fn moves_line(report: &MovesReport, operations: &[OperationKind]) -> Option<String> {
+    let names: Vec<_> = operations.iter().map(|operation| operation.generic_name()).collect();
+    match report.state {
+        MoveState::Empty => {
+            Some("the decommissioned brokers are empty, and can be stopped".to_owned())
+        }
+        MoveState::Idle => None,
+        _ if names.is_empty() => None,
+        state => Some(format!(
+            "{}: {}, {} left",
+            names.join(", "),
+            state.name(),
+            count_text(report.partitions_left, "partition")
+        )),
+    }
+}
+
+pub(super) fn policy_problems(
+    view: &ReadContext<'_>,
+    policy: &TopicPolicy,
+) -> [Option<Diagnosis>; 2] {
+    if view.image.features().handed_over_by().is_some() {
+        return [None, None];
+    }
+    let rules = policy.unreadable.iter().map(|(key, _)| key.split('.').next().unwrap_or_default());
+    let voters = outdated_voters(view).filter(|_| !is_observer(view)).unwrap_or_default();
+    [
+        PolicyNotSupported.with_actions_at(&voters, &[UpgradeControllers]),
+        UnreadablePolicy.of_names(BTreeSet::from_iter(rules)).map(|it| it.advise(CorrectPolicy)),
+    ]
+}

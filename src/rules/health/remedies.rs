@@ -1,0 +1,133 @@
+//! A remedy as a value: an action, its targets, and what it can lose. Its text and its command are made from that.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::NAMED_MAX;
+use super::remedy_actions::{ActionRisk, RemedyAction};
+use crate::ids::BrokerId;
+
+#[derive(Clone, Debug)]
+pub(super) struct Remedy {
+    action: RemedyAction,
+    targets: Vec<BrokerId>,
+    /// Takes the place of `{detail}` in the texts of the action.
+    detail: String,
+    loss: Option<&'static str>,
+}
+
+/// What to do about a problem.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(default)]
+pub(crate) struct AdvisedRemedy {
+    /// The name of the problem.
+    pub(crate) problem: String,
+    /// The stable name of the action, such as `start_brokers`.
+    pub(crate) action: String,
+    /// The node ids that it concerns; empty if it concerns the cluster, or if they are unknown.
+    pub(crate) targets: Vec<i32>,
+    /// The action in sentences, with its condition and what it can lose.
+    pub(crate) text: String,
+    /// Its first command, if it has a fixed one. Words in capitals are placeholders.
+    pub(crate) command: Option<String>,
+    /// Whether it applies only under the condition in its text, after the other remedies.
+    pub(crate) is_fallback: bool,
+    /// What it can lose; null if it loses nothing.
+    pub(crate) can_lose: Option<String>,
+    /// Whether it gives a user further rights.
+    pub(crate) grants_rights: bool,
+}
+
+impl RemedyAction {
+    /// The remedy for these nodes; `None` without any.
+    pub(super) fn at(self, targets: impl IntoIterator<Item = BrokerId>) -> Option<Remedy> {
+        let targets: Vec<_> = targets.into_iter().collect();
+        (!targets.is_empty()).then(|| Remedy { targets, ..self.into() })
+    }
+
+    /// The same with a detail for its texts.
+    pub(super) fn with_detail(
+        self,
+        targets: impl IntoIterator<Item = BrokerId>,
+        detail: &str,
+    ) -> Remedy {
+        Remedy { targets: targets.into_iter().collect(), detail: detail.to_owned(), ..self.into() }
+    }
+}
+
+impl From<RemedyAction> for Remedy {
+    fn from(action: RemedyAction) -> Self {
+        let loss = if let ActionRisk::Loses(loss) = action.row().risk { Some(loss) } else { None };
+        Self { action, targets: Vec::new(), detail: String::new(), loss }
+    }
+}
+
+impl From<RemedyAction> for Option<Remedy> {
+    fn from(action: RemedyAction) -> Self {
+        Some(action.into())
+    }
+}
+
+impl Remedy {
+    /// For an action that is harmless, except in the state that the evidence shows.
+    pub(super) fn losing(self, loss: Option<&'static str>) -> Self {
+        Self { loss, ..self }
+    }
+
+    pub(super) fn to_advice(&self, problem: &str) -> AdvisedRemedy {
+        let row = self.action.row();
+        let mut text = self.fill(row.text);
+        if self.loss.is_some() && row.risk == ActionRisk::Harmless {
+            text += " Do this only if you cannot repair the cause.";
+        }
+        text.extend(self.loss.map(|loss| format!(" That can lose {loss}.")));
+        AdvisedRemedy {
+            problem: problem.to_owned(),
+            action: row.name.to_owned(),
+            targets: self.targets.iter().map(|id| id.0).collect(),
+            text,
+            // The command comes from the table, because a detail can have the text of a client.
+            command: row.text.split('`').nth(1).map(|command| self.fill(command)),
+            is_fallback: self.loss.is_some() || row.risk == ActionRisk::Fallback,
+            can_lose: self.loss.map(str::to_owned),
+            grants_rights: row.risk == ActionRisk::GrantsRights,
+        }
+    }
+
+    fn fill(&self, template: &str) -> String {
+        fill_template(template, &self.targets).replace("{detail}", &self.detail)
+    }
+}
+
+/// `{broker}`, `{controller}` and their capitalized forms name these nodes, and `{id}` the only one. `{is|are}` is the form for
+/// one node or for several.
+pub(super) fn fill_template(template: &str, ids: &[BrokerId]) -> String {
+    let fill = |(index, part): (usize, &str)| match (part, part.split_once('|'), ids) {
+        _ if index % 2 == 0 => part.to_owned(),
+        (_, Some((singular, _)), [_]) => singular.to_owned(),
+        (_, Some((_, plural)), _) => plural.to_owned(),
+        ("detail", ..) => "{detail}".to_owned(),
+        ("id", _, [id]) => id.0.to_string(),
+        ("id", ..) => "ID".to_owned(),
+        (noun, _, []) => format!("the {noun}s"),
+        (noun, _, [id]) => format!("{noun} {}", id.0),
+        (noun, ..) => format!("{noun}s {}", first_few(ids.iter().map(|id| id.0.to_string()))),
+    };
+    template.split(['{', '}']).enumerate().map(fill).collect()
+}
+
+/// A sentence about these nodes; `None` without any.
+pub(super) fn sentence_about(
+    template: &str,
+    ids: impl IntoIterator<Item = BrokerId>,
+) -> Option<String> {
+    let ids: Vec<_> = ids.into_iter().collect();
+    (!ids.is_empty()).then(|| fill_template(template, &ids))
+}
+
+/// The first items, and the number of the others.
+pub(super) fn first_few(items: impl ExactSizeIterator<Item = String>) -> String {
+    let omitted_count = items.len().saturating_sub(NAMED_MAX);
+    let text = items.take(NAMED_MAX).collect::<Vec<_>>().join(", ");
+    if omitted_count > 0 { format!("{text} and {omitted_count} more") } else { text }
+}

@@ -1,0 +1,141 @@
+//! The name, the risk and the text of everything that the status can advise. `remedies.rs` explains the placeholders.
+//!
+//! `tests/real_nodes/operator/remedy_tests.rs` names the test that performs each action.
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ActionRisk {
+    Harmless,
+    GrantsRights,
+    /// It loses nothing that other nodes lack, but cannot simply be undone. Its text has a condition.
+    Fallback,
+    /// The same, and it can lose this.
+    Loses(&'static str),
+}
+
+pub(super) struct ActionRow {
+    pub(super) name: &'static str,
+    pub(super) risk: ActionRisk,
+    pub(super) text: &'static str,
+}
+
+macro_rules! remedy_actions {
+    ($($action:ident, $name:literal, $risk:expr, $text:literal;)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub(crate) enum RemedyAction { $($action),* }
+
+        impl RemedyAction {
+            #[cfg(test)]
+            pub(crate) const ALL: &[Self] = &[$(Self::$action),*];
+
+            pub(super) fn row(self) -> ActionRow {
+                use ActionRisk::*;
+                match self { $(Self::$action => ActionRow { name: $name, risk: $risk, text: $text }),* }
+            }
+        }
+    };
+}
+
+impl RemedyAction {
+    pub(crate) fn name(self) -> &'static str {
+        self.row().name
+    }
+}
+
+remedy_actions! {
+    AskAgain, "ask_again", Harmless, "Ask again in 5 s, and stop no other node meanwhile.";
+    AskController, "ask_controller", Harmless, "Ask {controller} for the status, and start it if it is down.";
+    WaitForControllers, "wait_for_controllers", Harmless,
+        "Wait until {controller} {has|have} caught up, and stop no other controller meanwhile.";
+    ReadControllerLogs, "read_controller_logs", Harmless, "If this lasts, see the {log|logs} of {controller}.";
+    StartControllers, "start_controllers", Harmless,
+        "Start {controller}. If {it|one} exits, its log says why. If it runs, check its listeners, its disk and the firewall.";
+    CheckControllers, "check_controllers", Harmless,
+        "Check whether {controller} {runs|run}. If {it|one} does not, start it. If it does, \
+         check its host for pauses and a hanging disk, and DNS and the firewalls at both ends.";
+    CorrectControllerLogin, "correct_controller_login", Harmless,
+        "Run `yakt doctor FILE` with the {file|files} of {controller}, and correct the certificate or the password that it names.";
+    CorrectControllerIdentity, "correct_controller_identity", Harmless,
+        "Check node.id, the data directory and the cluster id, also in /etc/default/yakt, of what runs at the {address|addresses} of {controller}.";
+    MountControllerDisks, "mount_controller_disks", Harmless,
+        "If {controller} still {has its disk|have their disks}, stop {it|all of them}, mount {that disk|these disks} or correct log.dirs, and start {it|them}.";
+    ReplaceControllerDirectory, "replace_controller_directory", Fallback,
+        "If the data of {controller} is lost or damaged, let {it|one at a time} copy the metadata again: see docs/lost-controller.md.";
+    RemoveController, "remove_controller", Fallback,
+        "If {it|one} is no longer needed, remove it with `yakt remove-controller {id}`.";
+    RecoverQuorum, "recover_quorum", Loses("the changes that the chosen copy of the metadata lacks"),
+        "Only if a majority of the voters has lost its disks permanently, use `yakt recover`: see docs/lost-quorum.md.";
+    CompareControllers, "compare_controllers", Harmless,
+        "Ask each controller for its status, to find the log that has your topics.";
+    KeepOneLog, "keep_one_log", Loses("the changes in the other log, and the records that were written under them"),
+        "Then keep only that log, as that section says. If several controllers lead, stop the brokers first, because they could mix the logs.";
+    StopOldControllers, "stop_old_controllers", Harmless,
+        "Stop them at once, and prevent them from starting: brokers may register with them, and mark replicas stray. The log names them.";
+    CheckControllerDisks, "check_controller_disks", Harmless,
+        "Check the metadata {disk|disks} of {controller}, and what else writes there.";
+    CheckControllerLinks, "check_controller_links", Harmless,
+        "Check the network of {controller}: packet loss, the MTU, firewalls, NATs and DNS.";
+    CheckControllerPauses, "check_controller_pauses", Harmless,
+        "Check the controllers for pauses, lack of CPU and packet loss, or raise controller.quorum.election.timeout.ms.";
+    CorrectAdvertisedAddress, "correct_advertised_address", Harmless,
+        "If advertised.listeners of that voter is wrong, correct it, and restart the voter.";
+    CheckNameServers, "check_name_servers", Harmless, "Check the name servers of {controller}.";
+    SynchronizeClocks, "synchronize_clocks", Harmless, "Synchronize the {clock|clocks} of {controller}, for example with NTP.";
+    FreeDiskSpace, "free_disk_space", Harmless,
+        "Free space on the metadata {disk|disks} of {controller}, but delete none of a controller's files.";
+    ReplaceCertificate, "replace_certificate", Harmless,
+        "Replace the certificate, or its CA if the log or `yakt doctor FILE` names that. A running controller loads the new file automatically.";
+    CorrectSetting, "correct_setting", Harmless, "{detail}";
+    UpgradeControllers, "upgrade_controllers", Harmless, "Upgrade {controller}.";
+    FinishMigration, "finish_migration", Harmless, "Give brokers the addresses of the new controllers, then stop these nodes.";
+
+    StartBrokers, "start_brokers", Harmless,
+        "Start {broker}. If {it|one} exits or stays fenced, its log says why.";
+    CheckBrokers, "check_brokers", Harmless,
+        "Check whether {broker} {runs|run}. If {it|one} does not, start it. If it does, see its log, and check its connection to the controllers.";
+    CorrectBrokerLogin, "correct_broker_login", Harmless,
+        "Logins from the {host|hosts} of {broker} fail, and the log of the leader says why. If {it runs|they run}, correct the password, \
+         the certificate or the security protocol, and restart {it|them}. If {it|one} is down, start it.";
+    RestartUnregisteredBrokers, "restart_unregistered_brokers", Harmless,
+        "Restart {broker}, unless {it is|they are} just starting. The stop can take five minutes, because no controller confirms it.";
+    WaitForBrokers, "wait_for_brokers", Harmless,
+        "{Broker} {runs, and is|run, and are} starting or stopping. If that lasts, see {its log|their logs}.";
+    WaitForReplicas, "wait_for_replicas", Harmless,
+        "{Broker} {runs: wait until it has|run: wait until they have} caught up. If {it does not, see its log|they do not, see their logs}, \
+         and check the network to the leaders.";
+    RepairCause, "repair_cause", Harmless, "{Broker} {has a problem of its own|have problems of their own}: repair that first.";
+    CheckBrokerHosts, "check_broker_hosts", Harmless, "Check the disks, the network and the load of {broker}.";
+    CheckBrokerListeners, "check_broker_listeners", Harmless, "Check the network and the firewalls at the listeners of {broker}.";
+    CheckRack, "check_rack", Harmless, "Check the power and the network of {broker}. Stop no broker of another rack meanwhile.";
+    RestartBrokers, "restart_brokers", Harmless, "If {its log shows|their logs show} no other cause, restart {broker}{|, one at a time}.";
+    DemoteBroker, "demote_broker", Harmless, "Move the leaders away from {broker} with `yakt demote {id} --yes`.";
+    StopBroker, "stop_broker", Harmless, "Stop {broker} with SIGTERM, which moves its leaders.";
+    StopFlappingBroker, "stop_flapping_broker", Harmless,
+        "Stop {broker} if `yakt can-stop {id}` agrees, and keep it stopped until you have found the cause: pauses, crashes, or its network.";
+    EndDemotion, "end_demotion", Harmless, "After the maintenance, use `yakt demote {id} --cancel`.";
+    ShowElection, "show_election", Harmless, "If this lasts, `yakt elect` shows the candidates and what an election could lose.";
+    ElectLeaders, "elect_leaders", Loses("the records that only the missing replicas have"),
+        "Only if {broker} cannot return with {its|their} disks, elect other replicas with `yakt elect --yes`.";
+    ElectNamedBroker, "elect_named_broker", Loses("the records that this broker lacks, because the other replicas delete them"),
+        "If the logs cannot be compared, you must name the broker that has the records: `yakt elect --topic TOPIC --partition N --broker ID`.";
+    ReplaceBroker, "replace_broker", Loses("the records of which it has the only copy"),
+        "If a broker is lost permanently, replace or decommission it: see docs/lost-broker.md.";
+    CheckLogDirs, "check_log_dirs", Harmless,
+        "The broker's log says whether the directory is full, not mounted, not writable or damaged. Repair that, and restart the broker.";
+    ReplaceBrokerDisk, "replace_broker_disk", Loses("the records of which that disk has the only copy"),
+        "Only if the disk is damaged, replace it: see docs/lost-broker.md.";
+    AdmitDivergedBroker, "admit_diverged_broker", Loses("the partitions that the controllers do not know"),
+        "Only if you do not need the missing topics, stop the broker, and run `yakt let-go -c FILE` on its host, which lists them.";
+    CorrectRegistration, "correct_registration", Harmless, "{Broker}: {detail}";
+    GrantClusterAction, "grant_cluster_action", GrantsRights, "{Broker}: {detail}";
+    CorrectBrokersControllers, "correct_brokers_controllers", Harmless,
+        "If it belongs to another cluster, correct the addresses of its controllers. Do not edit meta.properties: it would discard its partitions.";
+    FormatBroker, "format_broker", Loses("everything in these directories"),
+        "If it has no data, stop it, empty its directories, and run `kafka-storage.sh format -t {detail} -c FILE --no-initial-controllers`.";
+    AllowInternalTopic, "allow_internal_topic", Harmless, "{detail}";
+    InformTopicOwners, "inform_topic_owners", Harmless,
+        "Inform the owners of the topics. `yakt tail` shows the elections. This problem ends 10 minutes after the last one.";
+    ShowMoves, "show_moves", Harmless, "`yakt moves` shows the reasons and their remedies.";
+    CorrectPolicy, "correct_policy", Harmless, "`yakt policy` shows the reason. Store a valid file with `yakt policy --file`.";
+    RaiseSegmentBytes, "raise_segment_bytes", Harmless,
+        "Before you upgrade a broker, set segment.bytes of these topics to 1048576 or more, or delete the key.";
+}

@@ -1,0 +1,209 @@
+//! Real nodes are repaired by the remedies that their status gives, for the causes that the simulation does not have.
+
+use std::fs;
+use std::path::Path;
+
+use kafka_protocol::messages::{
+    BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest, MetadataRequest,
+};
+use serde_json::{Value, json};
+use testkit::node::{CLUSTER, Node, encode_request, three_voter_configs};
+use testkit::ports::free_address;
+use yakt::ids::Uuid;
+
+use crate::binary::{YAKT, start_standalone, successful_stdout, temp_directory, yakt_command};
+use crate::requests::{TOPIC, broker_registration, create_topic_request, set_config_request};
+
+const LONG_SESSIONS: &str = "broker.session.timeout.ms=600000\nyakt.crash.detection.enable=false\n";
+
+fn wait_for_remedy(node: &Node, action: &str, targets: &[i32]) -> Value {
+    loop {
+        node.wait_for_response_text(
+            "/v1/health",
+            &format!(r#""action":"{action}","targets":{}"#, json!(targets)),
+        );
+        let health = node.get_json("/v1/health");
+        if let Some(remedy) =
+            health["remedies"].as_array().unwrap().iter().find(|it| it["action"] == action)
+        {
+            return remedy.clone();
+        }
+    }
+}
+
+fn wait_until_healthy(node: &Node) {
+    node.wait_for_response_text("/v1/health", r#""status":"healthy""#);
+}
+
+fn output_of(directory: &Path, command: &str) -> String {
+    let words: Vec<_> = command.strip_prefix("yakt ").unwrap().split(' ').collect();
+    String::from_utf8(yakt_command(directory, &words).output().unwrap().stdout).unwrap()
+}
+
+fn registration(cluster: &str) -> BrokerRegistrationRequest {
+    broker_registration(1, cluster, Uuid::from_u128(1))
+}
+
+fn start_broker(node: &Node, registration: &BrokerRegistrationRequest) {
+    let heartbeat = BrokerHeartbeatRequest::default()
+        .with_broker_id(BrokerId(1))
+        .with_broker_epoch(node.send_request(registration, 4).broker_epoch)
+        .with_current_metadata_offset(1 << 60)
+        .with_want_fence(false);
+    assert!(!node.send_request(&heartbeat, 1).is_fenced);
+}
+
+/// The keys of a listener on which the user `node` logs in with this password.
+fn login_keys(listener: &str, password: &str) -> String {
+    format!(
+        "sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.controller.protocol=PLAIN\n\
+         listener.name.{listener}.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+         username=\"node\" password=\"{password}\" user_node=\"{password}\";\n"
+    )
+}
+
+#[test]
+fn status_and_doctor_name_what_is_wrong_with_running_voters() {
+    let (roots, (configs, _)) = ([(); 4].map(|()| temp_directory()), three_voter_configs());
+    let start_in = |root: usize, index: usize, lines: &str| {
+        let protocol = "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\n";
+        let text = [&configs[index], protocol, &login_keys("controller", "right"), lines].concat();
+        Node::spawn(Path::new(YAKT), roots[root].path(), "info", &text)
+    };
+    let start = |index, lines: &str| start_in(index, index, lines);
+    let assert_both_say = |index: usize, text: &str| {
+        for command in ["yakt status node.properties", "yakt doctor node.properties"] {
+            let output = output_of(roots[index].path(), command);
+            assert!(output.contains(text), "{output}");
+        }
+    };
+    let [first, second, third] =
+        [start(0, ""), start(1, ""), start(2, "default.replication.factor=3")];
+    wait_until_healthy(&first);
+    assert_both_say(2, "default.replication.factor: controllers 1, 2 have 1; controller 3 has 3");
+
+    [second, third].into_iter().for_each(Node::kill);
+    let data = |index: usize, name| roots[index].path().join(name);
+    let empty_nodes = [1, 2].map(|index| {
+        // A node refuses to start beside its own directory.
+        fs::create_dir_all(data(3, "disks/unmounted")).unwrap();
+        fs::rename(data(index, "data"), data(3, "disks/unmounted").join(index.to_string()))
+            .unwrap();
+        start(index, "")
+    });
+    wait_for_remedy(&first, "mount_controller_disks", &[2, 3]);
+    wait_for_remedy(&first, "recover_quorum", &[]);
+    wait_for_remedy(&empty_nodes[1], "ask_controller", &[1]);
+    assert_both_say(2, "Controllers 2, 3 run on an empty or another data directory");
+    empty_nodes.into_iter().for_each(Node::kill);
+    for index in [1, 2] {
+        fs::remove_dir_all(data(index, "data")).unwrap();
+        fs::rename(data(3, "disks/unmounted").join(index.to_string()), data(index, "data"))
+            .unwrap();
+    }
+
+    let other_node = start_in(
+        3,
+        1,
+        &format!(
+            "node.id=7\ncontroller.quorum.auto.join.enable=true\ncontroller.quorum.voters=\ncontroller.quorum.bootstrap.servers={}",
+            free_address()
+        ),
+    );
+    let third = start(2, &login_keys("controller", "wrong"));
+    wait_for_remedy(&first, "correct_controller_identity", &[2]);
+    let command = wait_for_remedy(&first, "correct_controller_login", &[3])["command"].clone();
+    let output =
+        output_of(roots[2].path(), &command.as_str().unwrap().replace("FILE", "node.properties"));
+    assert!(output.contains("ERROR") && output.contains("password"), "{output}");
+    [other_node, third].into_iter().for_each(Node::kill);
+    let _nodes = [start(1, ""), start(2, "")];
+    wait_until_healthy(&first);
+}
+
+#[test]
+fn broker_with_the_wrong_protocol_is_not_called_down() {
+    let (root, [open, secured]) = (temp_directory(), [free_address(), free_address()]);
+    let keys = format!(
+        "{LONG_SESSIONS}listeners=CONTROLLER://{open},SECURED://{secured}\ncontroller.listener.names=CONTROLLER,SECURED\n\
+         controller.quorum.bootstrap.servers={open}\n\
+         listener.security.protocol.map=CONTROLLER:PLAINTEXT,SECURED:SASL_PLAINTEXT\n{}",
+        login_keys("secured", "right")
+    );
+    let node = start_standalone(root.path(), "info", &keys);
+    node.send_request(&registration(CLUSTER), 4);
+    wait_for_remedy(&node, "check_brokers", &[1]);
+    let frame = encode_request(&MetadataRequest::default(), 12);
+    let mut socket = std::net::TcpStream::connect(&secured).unwrap();
+    std::io::Write::write_all(
+        &mut socket,
+        &[&(frame.len() as u32).to_be_bytes()[..], &frame].concat(),
+    )
+    .unwrap();
+    wait_for_remedy(&node, "correct_broker_login", &[1]);
+    assert_eq!(node.get_json("/v1/health")["problems"][0]["summary"], "1 broker is fenced");
+    start_broker(&node, &registration(CLUSTER));
+    wait_until_healthy(&node);
+}
+
+#[test]
+fn refused_registration_and_blocked_moves_end_with_their_remedies() {
+    let root = temp_directory();
+    let node = start_standalone(root.path(), "info", LONG_SESSIONS);
+    start_broker(&node, &registration(CLUSTER));
+    node.send_request(&create_topic_request("t", 1, 1), 7);
+    node.http_request("POST", "/v1/brokers/1/decommission?force=true", "");
+    let command = wait_for_remedy(&node, "show_moves", &[])["command"].clone();
+    let output =
+        output_of(root.path(), &format!("{} {}", command.as_str().unwrap(), node.kafka_address()));
+    assert!(output.contains("blocked"), "{output}");
+
+    let request = broker_registration(2, CLUSTER, Uuid::from_u128(2));
+    assert_ne!(
+        node.send_request(&request.clone().with_cluster_id("other".into()), 4).error_code,
+        0
+    );
+    wait_for_remedy(&node, "correct_registration", &[2]);
+    assert_eq!(node.send_request(&request, 4).error_code, 0);
+    assert!(!node.http_get("/v1/health").contains("refused_brokers"));
+}
+
+#[test]
+fn raised_segment_bytes_no_longer_block_the_upgrade() {
+    let root = temp_directory();
+    let lines = format!(
+        "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{0}\ncontroller.quorum.bootstrap.servers={0}\nlog.dirs=data\n",
+        free_address()
+    );
+    fs::write(root.path().join("first.properties"), &lines).unwrap();
+    let format = [
+        "format",
+        "-c",
+        "first.properties",
+        "-t",
+        CLUSTER,
+        "--standalone",
+        "--release-version",
+        "3.9",
+    ];
+    successful_stdout(yakt_command(root.path(), &format).output().unwrap());
+    let node = start_standalone(root.path(), "info", &(lines + LONG_SESSIONS));
+    let mut old_broker = registration(CLUSTER);
+    old_broker
+        .features
+        .iter_mut()
+        .filter(|it| &*it.name == "metadata.version")
+        .for_each(|it| it.max_supported_version = 21);
+    start_broker(&node, &old_broker);
+    node.send_request(&create_topic_request("t", 1, 1), 7);
+    let set = |bytes| node.send_request(&set_config_request(TOPIC, "t", "segment.bytes", bytes), 1);
+    set("10000");
+    assert!(
+        wait_for_remedy(&node, "raise_segment_bytes", &[])["text"]
+            .as_str()
+            .unwrap()
+            .contains("1048576")
+    );
+    set("1048576");
+    assert!(!node.http_get("/v1/health").contains("topics_block_upgrade"));
+}
