@@ -42,7 +42,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        options: ["--real-nodes", "--real-nodes --broker-faults", "--real-nodes --operator", "--broker-data"]
+        options: ["--real-nodes", "--real-nodes --broker-faults", "--real-nodes --operator", "--real-nodes --advice", "--broker-data"]
     steps:
       - uses: actions/checkout@v7
       - run: scripts/suites/sim ${{ matrix.options }} --seed "$(date +%s)" --hours 1

@@ -27,7 +27,7 @@ from harness import clients, frames, network
 from harness.namespaces import Net
 from harness.node import random_cluster_id, run_yakt
 from harness.progress import note, say, until
-from harness.stock import RUN, StockCluster, format_node
+from harness.stock import RUN, Server, StockCluster, format_node
 
 ASSIGNMENT = [list(it) for it in itertools.permutations((1, 2, 3))]
 RACKS = {1: "north", 2: "south", 3: "south"}
@@ -85,7 +85,7 @@ class Trial:
         problems = {problem["name"]: problem for problem in status["problems"]}
         for id in self.brokers_to_start(" ".join(problem["hint"] for problem in problems.values())):
             server = self.cluster.brokers[id]
-            assert not server.is_started() or server.paused or not server.find_in_log(server.start_pattern), (
+            assert not server.is_started() or not server.find_in_log(server.start_pattern), (
                 f"the status advises to start broker {id}, which runs: {problems}"
             )
         return problems
@@ -245,8 +245,33 @@ def other_cluster_id(trial: Trial) -> None:
     hint = trial.await_problem("refused_brokers", ["1"])
     assert not trial.brokers_to_start(trial.problems()["fenced_brokers"]["hint"])
     server.kill()
-    format_disks(re.findall(r"`kafka-storage.sh format -t ([^`]+)`", hint)[0])
+    format_disks(re.findall(r"`kafka-storage.sh format -t (\S+)", hint)[0])
     trial.start([1])
+
+
+def other_clusters_broker(trial: Trial) -> None:
+    """A broker of another cluster has the addresses of these controllers."""
+    cluster, model = trial.cluster, trial.cluster.brokers[1]
+    host = cluster.broker_addresses[1].rpartition(":")[0]
+    keys = {"process.roles": "broker", "node.id": 9, "listeners": f"PLAINTEXT://{host}:9", "log.dirs": cluster.disk(9)}
+    path = cluster.write("9", cluster.common() | keys)
+    format_node(path, random_cluster_id(), os.environ)
+    server = cluster.brokers[9] = Server("other-cluster", [*model.command[:-1], path], model.start_pattern, os.environ)
+    server.start(wait=False)
+    assert "correct the addresses of its controllers" in trial.await_problem("refused_brokers", ["9"])
+    server.kill()
+    cluster.write("9", cluster.common() | keys | {"controller.quorum.bootstrap.servers": f"{host}:10"})
+    server.start(wait=False)
+    until("the broker is no longer reported", lambda: not trial.problems(), 120, pause=1)
+    cluster.brokers.pop(9).ensure_stopped()
+
+
+def overridden_setting(trial: Trial) -> None:
+    """A stored min.insync.replicas is lower than the one in the controller's file."""
+    change = "--alter --entity-type brokers --entity-default --add-config min.insync.replicas=1"
+    trial.cluster.tools(f"kafka-configs --bootstrap-controller {trial.cluster.at_controllers} {change}")
+    options = re.findall(r"`kafka-configs.sh ([^`]+)`", trial.await_problem("ineffective_settings"))[0]
+    trial.cluster.tools(f"kafka-configs {options}")
 
 
 def rack_down(trial: Trial) -> None:
@@ -309,7 +334,7 @@ CASES: dict[str, Callable[[Trial], None]] = {
     case.__name__.replace("_", "-"): case
     for case in (
         *(isolated_leader, hanging_disk, stale_metadata, stale_broker, protected_removal),
-        *(flapping, silent_listener, other_cluster_id, rack_down),
+        *(flapping, silent_listener, other_cluster_id, other_clusters_broker, overridden_setting, rack_down),
     )
 }
 

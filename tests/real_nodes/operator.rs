@@ -5,16 +5,23 @@
 //! | `plan` | the kinds of quorums, the procedures and the slips; a seed gives a random plan |
 //! | `procedures` | the actions of each procedure, and what a slip makes of them |
 //! | `actions` | how an action is carried out |
-//! | `witness` | what has really happened to the directories and the voter sets |
+//! | `observed_state` | what has really happened to the directories and the voter sets |
 //! | `checks` | what must hold after a step, and the way back after a slip |
+//! | `outages` | faults that last until they are repaired |
+//! | `advice`, `remedies` | the repair by what the status says, and how each remedy is performed |
+//! | `remedy_tests` | the test of each remedy |
 //! | `regressions` | written plans that have found faults |
 
 mod actions;
+mod advice;
 mod checks;
+mod outages;
+mod remedies;
+mod remedy_tests;
 mod plan;
 mod procedures;
 mod regressions;
-mod witness;
+mod observed_state;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,9 +29,11 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use self::observed_state::ObservedState;
+pub(crate) use self::observed_state::SeenMembership;
+use self::outages::LastingFault;
 use self::plan::{Incident, Plan, Procedure, Slip, Step};
-pub(crate) use self::witness::SeenMembership;
-use self::witness::Witness;
+use super::clients::LARGE_PACKET_BYTES;
 use super::cluster::{self, Cluster};
 use super::faults::{Role, Scope};
 use super::hosts::Host;
@@ -45,7 +54,8 @@ struct Operator<'a> {
     node_ids: RefCell<BTreeMap<Host, u64>>,
     /// The host that has crashed and will start again, unless the operator stops it.
     crashed_host: RefCell<Option<Host>>,
-    witness: RefCell<Witness>,
+    observed: RefCell<ObservedState>,
+    lasting_faults: RefCell<Vec<LastingFault>>,
 }
 
 async fn sleep_ms(ms: u64) {
@@ -58,19 +68,28 @@ impl SearchedSchedule for Plan {
     }
 
     fn numbers(&self) -> Vec<usize> {
-        self.steps.iter().map(|step| step.number).collect()
+        let causes = self.outages.iter().flatten().map(|cause| cause.0);
+        self.steps.iter().map(|step| step.number).chain(causes).collect()
     }
 
     fn retain(&mut self, is_kept: impl Fn(usize) -> bool) {
         self.steps.retain(|step| is_kept(step.number));
+        self.outages.iter_mut().for_each(|causes| causes.retain(|cause| is_kept(cause.0)));
     }
 
     fn simulate(&self) -> Outcome<()> {
         cluster::run(self.seed, self.setup.clone(), async |cluster| {
             cluster.nodes.borrow_mut().clear();
-            let (listed, node_ids, crashed_host, witness) = Default::default();
-            let operator =
-                Operator { cluster, plan: self, listed, node_ids, crashed_host, witness };
+            let (listed, node_ids, crashed_host, observed, lasting_faults) = Default::default();
+            let operator = Operator {
+                cluster,
+                plan: self,
+                listed,
+                node_ids,
+                crashed_host,
+                observed,
+                lasting_faults,
+            };
             tokio::select! {
                 biased;
                 () = operator.keep_watching() => {}
@@ -90,6 +109,9 @@ impl Operator<'_> {
         let steps = async {
             for step in self.plan.steps.iter().filter(|step| !is_set_up(step)) {
                 self.take_step(*step).await;
+            }
+            for causes in self.plan.outages.iter().filter(|causes| !causes.is_empty()) {
+                self.suffer_outage(causes.iter().map(|cause| cause.1)).await;
             }
         };
         if self.cluster.brokers().is_empty() {
@@ -148,7 +170,7 @@ impl Operator<'_> {
         if !self.cluster.is_running(host) || self.cluster.is_stopping(host) {
             return;
         }
-        self.witness.borrow_mut().has_fault = true;
+        self.observed.borrow_mut().has_fault = true;
         if kind != super::faults::FaultKind::Kill {
             let fault = self.cluster.begin(kind.at(Scope::Node(Role::Node(host))));
             sleep_ms(ms).await;
@@ -161,14 +183,14 @@ impl Operator<'_> {
             sleep_ms(ms).await;
             self.crashed_host.take().into_iter().for_each(|host| self.cluster.start(host));
         }
-        self.witness.borrow_mut().has_fault = false;
+        self.observed.borrow_mut().has_fault = false;
     }
 
     /// The leader for 0, and the others in a circle.
     fn voter_at(&self, index: usize) -> Host {
         let hosts = self.listed_hosts();
         let leader =
-            hosts.iter().position(|host| Some(*host) == self.witness.borrow().first_leader);
+            hosts.iter().position(|host| Some(*host) == self.observed.borrow().first_leader);
         hosts[(leader.unwrap_or(0) + index) % hosts.len()]
     }
 
@@ -186,10 +208,11 @@ impl Operator<'_> {
     }
 
     async fn keep_writing(&self) {
-        loop {
+        for number in 0.. {
             sleep_ms(WRITE_INTERVAL_MS).await;
+            let is_large = self.plan.follows_advice() && number % 10 == 0;
             for leader in self.leaders() {
-                self.cluster.clients.write(leader, 0);
+                self.cluster.clients.write(leader, if is_large { LARGE_PACKET_BYTES } else { 0 });
             }
         }
     }
@@ -198,4 +221,9 @@ impl Operator<'_> {
 #[test]
 fn random_operations_violate_no_check() {
     search(" --operator", Plan::random);
+}
+
+#[test]
+fn following_the_status_repairs_random_outages() {
+    search(" --advice", Plan::random_with_outages);
 }

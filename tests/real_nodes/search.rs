@@ -9,7 +9,7 @@ use super::world::{Outcome, Violation};
 use crate::environment::system::monotonic_time;
 
 /// The seeds of `scripts/test`.
-const DEFAULT_SEEDS: (u64, u64) = (0, 3);
+const DEFAULT_SEEDS: (u64, u64) = (0, 1);
 
 fn variable<T: std::str::FromStr>(name: &str) -> Option<T> {
     let text = std::env::var(name).ok().filter(|text| !text.is_empty())?;

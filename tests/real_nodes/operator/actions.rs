@@ -46,6 +46,8 @@ pub(super) enum Action {
     Unmount,
     AddVoter,
     RemoveVoter,
+    /// The command names the other controllers.
+    RemoveAbsentVoter,
     Recover,
     /// Waits for "Kafka Server started".
     AwaitLine,
@@ -77,7 +79,7 @@ impl Action {
 }
 
 /// Runs a command as a process of a host, which ends with it.
-async fn run_command<T>(host: Host, command: impl Future<Output = T>) -> T {
+pub(super) async fn run_command<T>(host: Host, command: impl Future<Output = T>) -> T {
     struct Running(Arc<Process>);
     impl Drop for Running {
         fn drop(&mut self) {
@@ -167,16 +169,16 @@ impl Operator<'_> {
             Action::LoseDisk => {
                 self.kill(host).await;
                 let lost_disk = self.mount(host, cluster.new_disk());
-                self.witness.borrow_mut().directories.retain(|_, it| it.path != lost_disk);
+                self.observed.borrow_mut().directories.retain(|_, it| it.path != lost_disk);
             }
             Action::CopyTo(disk) => {
                 std::fs::create_dir_all(disk.parent().context("it has a parent")?)?;
                 std::fs::rename(cluster.copy_disk(host), disk)?;
             }
-            Action::Mount(disk) => self.witness.borrow_mut().hidden_disk = self.mount(host, disk),
-            Action::Unmount => drop(self.mount(host, self.witness.borrow().hidden_disk.clone())),
+            Action::Mount(disk) => self.observed.borrow_mut().hidden_disk = self.mount(host, disk),
+            Action::Unmount => drop(self.mount(host, self.observed.borrow().hidden_disk.clone())),
             Action::AwaitLine => {
-                let count = self.witness.borrow().starts.get(&host).map_or(0, |it| it.line_count);
+                let count = self.observed.borrow().starts.get(&host).map_or(0, |it| it.line_count);
                 let has_ended =
                     || !cluster.is_running(host) && self.crashed_host.borrow().is_none();
                 wait_until(|| start_line_count(host) > count || has_ended()).await?;
@@ -225,8 +227,9 @@ impl Operator<'_> {
                 report(&VoterCommand::begin(&controllers, true, report).await?.add(request).await?);
                 self.check_result(id, true);
             }
-            Action::RemoveVoter => {
-                let own_address = Some(vec![(host.name(), PORT)]);
+            Action::RemoveVoter | Action::RemoveAbsentVoter => {
+                let own_address =
+                    (command == Action::RemoveVoter).then(|| vec![(host.name(), PORT)]);
                 let controllers = BootstrapControllers::find(own_address, None, None, &settings)?;
                 let result =
                     VoterCommand::begin(&controllers, true, report).await?.remove(id).await?;
@@ -236,7 +239,7 @@ impl Operator<'_> {
             Action::Recover if finish_recovery(&settings)? => {}
             Action::Recover => {
                 let plan = RecoveryPlan::plan(settings, &[], None).await?;
-                self.witness.borrow_mut().has_other_log = true;
+                self.observed.borrow_mut().has_other_log = true;
                 Box::pin(plan.execute()).await?;
             }
             other => unreachable!("{other:?} is no command of YAKt"),
@@ -247,8 +250,8 @@ impl Operator<'_> {
     /// A command of a correct procedure reports success only for a committed change.
     fn check_result(&self, id: BrokerId, is_added: bool) {
         self.look();
-        let witness = self.witness.borrow();
-        let sets = &witness.committed.voter_sets;
+        let observed = self.observed.borrow();
+        let sets = &observed.committed.voter_sets;
         let is_wrong = sets.iter().any(|set| set.contains(&(id.0 as u64)) != is_added);
         if is_wrong && self.cluster.observed().exits.is_none() {
             world::fail("command result", format_args!("the committed voters are {sets:?}"));

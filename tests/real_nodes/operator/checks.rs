@@ -16,9 +16,9 @@ use rand::seq::SliceRandom;
 
 use super::actions::Action::*;
 use super::actions::wait_until;
+use super::observed_state::{Directory, ObservedState};
 use super::plan::{Procedure, Slip, Step};
 use super::procedures::{Actions, on, rejoin};
-use super::witness::{Directory, Witness};
 use super::{Operator, sleep_ms};
 use crate::ids::Uuid;
 use crate::real_nodes_sim::availability::PROBLEMS_OF_THE_PAST;
@@ -44,12 +44,12 @@ impl Operator<'_> {
         // A node can apply an entry that the others have committed before its own disk has it.
         sleep_ms(3 * self.cluster.setup.sync_ms).await;
         self.look();
-        let witness = &mut *self.witness.borrow_mut();
+        let observed = &mut *self.observed.borrow_mut();
         let ids = hosts.iter().map(|host| self.cluster.observed().directory_ids[host]);
-        (witness.settled_writes, witness.settled_directories) = (writes, ids.collect());
-        witness.directories.retain(|id, _| witness.settled_directories.contains(id));
-        (witness.first_leader, witness.has_other_log) = (self.leaders().pop(), false);
-        (witness.committed, witness.proposed) = Default::default();
+        (observed.settled_writes, observed.settled_directories) = (writes, ids.collect());
+        observed.directories.retain(|id, _| observed.settled_directories.contains(id));
+        (observed.first_leader, observed.has_other_log) = (self.leaders().pop(), false);
+        (observed.committed, observed.proposed) = Default::default();
     }
 
     async fn obstacle(&self, hosts: &[Host]) -> Option<String> {
@@ -79,10 +79,10 @@ impl Operator<'_> {
     /// Returns the writes that all these nodes have.
     async fn check_writes(&self, hosts: &[Host]) -> Vec<String> {
         let mut writes = self.cluster.observed().acknowledged_writes.clone();
-        if self.witness.borrow().has_other_log {
+        if self.observed.borrow().has_other_log {
             let last_write = writes.pop();
             writes =
-                self.witness.borrow().settled_writes.iter().cloned().chain(last_write).collect();
+                self.observed.borrow().settled_writes.iter().cloned().chain(last_write).collect();
         }
         let lacks_a_write = |host: &&Host| {
             let applied = self.writes_at(**host);
@@ -97,30 +97,50 @@ impl Operator<'_> {
         writes
     }
 
-    /// Checks the state after a slip. Then it stops all nodes, and builds the quorum up again as the manual says.
+    /// Checks the state after a slip. Then it follows the status, or stops all nodes and builds the quorum up again as the manual says.
     pub(super) async fn check_and_repair(&self, step: Step, down_host: Option<Host>) {
         // The nodes of a procedure that is broken off stop in the middle of their work.
         if !matches!(step.slip, Some(Slip::BrokenOff(_))) {
             self.check_two_logs().await;
         }
+        // No status can lead to a log of which nothing is left, or of which no node knows.
+        if self.plan.follows_advice() && self.survivor().is_some() {
+            Box::pin(self.follow_advice()).await;
+            let has_other_log = self.observed.borrow().has_other_log;
+            if !has_other_log || self.leaders().iter().all(|it| self.has_settled_writes(*it)) {
+                return;
+            }
+        }
         world::note("OPERATOR", "stops all nodes, and repairs the quorum");
+        self.stop_all().await;
+        self.cluster.observed().exits = None;
+        match self.smallest_majority(down_host) {
+            Some(majority) => self.restore_quorum(&majority).await,
+            None => self.recover_from_survivor().await,
+        }
+    }
+
+    pub(super) async fn stop_all(&self) {
         self.look();
         self.cluster.hosts().into_iter().for_each(|host| self.cluster.kill(host));
         sleep_ms(2_000).await;
-        self.cluster.observed().exits = None;
-        let survivor = {
-            let witness = self.witness.borrow();
-            witness.settled_directories.iter().find_map(|id| witness.directories.get(id).cloned())
-        };
-        if let Some(majority) = self.smallest_majority(down_host) {
-            self.restore_quorum(&majority).await;
-        } else if let Some(survivor) = survivor {
+    }
+
+    /// A directory that a voter had at the start of the step.
+    fn survivor(&self) -> Option<Directory> {
+        let observed = self.observed.borrow();
+        observed.settled_directories.iter().find_map(|id| observed.directories.get(id).cloned())
+    }
+
+    /// Without a survivor, it sets up a new cluster.
+    pub(super) async fn recover_from_survivor(&self) {
+        if let Some(survivor) = self.survivor() {
             self.put_in_place(&survivor);
-            self.witness.borrow_mut().committed = Default::default();
+            self.observed.borrow_mut().committed = Default::default();
             self.follow(on(survivor.host, [Recover, Start, AwaitLine])).await;
             self.complete_quorum().await;
         } else {
-            self.witness.replace(Witness::default());
+            self.observed.replace(ObservedState::default());
             self.cluster.observed().acknowledged_writes.clear();
             self.follow(self.actions_of(Step::of(Procedure::SetUp)).expect("it is possible")).await;
         }
@@ -130,7 +150,7 @@ impl Operator<'_> {
         sleep_ms(DETECTION_MS).await;
         let writes: Vec<_> =
             self.running_hosts().into_iter().map(|it| (it, self.writes_at(it))).collect();
-        let knows = |host, other| self.witness.borrow().starts[&host].known_hosts.contains(&other);
+        let knows = |host, other| self.observed.borrow().starts[&host].known_hosts.contains(&other);
         let has_rival = |(host, own): &&(Host, BTreeSet<String>)| {
             writes.iter().any(|(other, theirs)| {
                 !own.is_subset(theirs)
@@ -149,23 +169,23 @@ impl Operator<'_> {
 
     /// Random directories of which none can be left out. That of the host that was down is left out first.
     fn smallest_majority(&self, down_host: Option<Host>) -> Option<Vec<Directory>> {
-        let witness = self.witness.borrow();
-        let in_effect = || witness.proposed.values().flatten().chain([&witness.committed]);
+        let observed = self.observed.borrow();
+        let in_effect = || observed.proposed.values().flatten().chain([&observed.committed]);
         let is_enough =
             |ids: &[Uuid]| in_effect().all(|it| it.has_majorities(|id| ids.contains(id)));
-        let mut ids: Vec<Uuid> = witness.directories.keys().copied().collect();
-        if witness.has_other_log || witness.settled_writes.is_empty() || !is_enough(&ids) {
+        let mut ids: Vec<Uuid> = observed.directories.keys().copied().collect();
+        if observed.has_other_log || observed.settled_writes.is_empty() || !is_enough(&ids) {
             return None;
         }
         world::with(|world| ids.shuffle(&mut world.random));
-        ids.sort_by_key(|id| Some(witness.directories[id].host) != down_host);
+        ids.sort_by_key(|id| Some(observed.directories[id].host) != down_host);
         for left_out in ids.clone() {
             let others: Vec<_> = ids.iter().copied().filter(|id| *id != left_out).collect();
             if is_enough(&others) {
                 ids = others;
             }
         }
-        Some(ids.iter().map(|id| witness.directories[id].clone()).collect())
+        Some(ids.iter().map(|id| observed.directories[id].clone()).collect())
     }
 
     async fn restore_quorum(&self, majority: &[Directory]) {
@@ -182,9 +202,9 @@ impl Operator<'_> {
 
     /// Starts the other members on their directories, or on empty ones. Then it adds the listed nodes that are no voters.
     async fn complete_quorum(&self) {
-        let members = self.witness.borrow().committed.directories.clone();
+        let members = self.observed.borrow().committed.directories.clone();
         for (node_id, id) in members {
-            let directory = self.witness.borrow().directories.get(&id).cloned();
+            let directory = self.observed.borrow().directories.get(&id).cloned();
             if let Some(directory) = directory.filter(|it| !self.cluster.is_running(it.host)) {
                 self.put_in_place(&directory);
                 self.follow(on(directory.host, [Start])).await;

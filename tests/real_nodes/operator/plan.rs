@@ -6,11 +6,13 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
+use super::outages::{OutageCause, random_outage};
 use crate::real_nodes_sim::cluster::Setup;
 use crate::real_nodes_sim::faults::FaultKind;
 
 /// The steps after the set-up.
 const STEP_COUNT: usize = 5;
+const OUTAGE_COUNT: usize = 3;
 
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
@@ -19,6 +21,8 @@ pub(super) struct Plan {
     pub(super) style: Style,
     pub(super) joins_automatically: bool,
     pub(super) steps: Vec<Step>,
+    /// They follow the steps. Each cause has a number.
+    pub(super) outages: Vec<Vec<(usize, OutageCause)>>,
 }
 
 /// How the quorum is configured, and how its first directories are formatted.
@@ -182,11 +186,36 @@ impl Plan {
             |number| std::iter::repeat_with(|| Step::random(random, number)).find(is_possible);
         let steps = (0..=STEP_COUNT).filter_map(step).collect();
         let style = pick(random, &[Unattended, Static, InitialControllers, Standalone]);
-        Self { seed, setup, style, joins_automatically: random.random(), steps }
+        Self {
+            seed,
+            setup,
+            style,
+            joins_automatically: random.random(),
+            steps,
+            outages: Vec::new(),
+        }
+    }
+
+    /// Half of these plans have brokers. The others have steps with slips before their outages.
+    pub(super) fn random_with_outages(seed: u64) -> Self {
+        let (mut plan, random) = (Self::random(seed), &mut SmallRng::seed_from_u64(!seed));
+        let has_brokers = random.random();
+        plan.setup.broker_count = if has_brokers { 3 } else { 0 };
+        plan.steps.retain(|step| !has_brokers && step.number > 0 && step.may_begin_a_log());
+        let mut numbers = STEP_COUNT + 1..;
+        for _ in 0..OUTAGE_COUNT {
+            plan.outages.push(numbers.by_ref().zip(random_outage(random, has_brokers)).collect());
+        }
+        plan
+    }
+
+    /// Whether the operator repairs slips by the status, too.
+    pub(super) fn follows_advice(&self) -> bool {
+        !self.outages.is_empty()
     }
 }
 
-fn pick<T: Copy>(random: &mut SmallRng, values: &[T]) -> T {
+pub(super) fn pick<T: Copy>(random: &mut SmallRng, values: &[T]) -> T {
     *values.choose(random).expect("there are values")
 }
 
@@ -195,6 +224,7 @@ impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { setup, style, joins_automatically, .. } = self;
         write!(f, "{setup:?}, style: {style:?}, joins_automatically: {joins_automatically}")?;
-        self.steps.iter().try_for_each(|step| write!(f, "\n  {step:?}"))
+        self.steps.iter().try_for_each(|step| write!(f, "\n  {step:?}"))?;
+        self.outages.iter().try_for_each(|causes| write!(f, "\n  {causes:?}"))
     }
 }

@@ -9,7 +9,14 @@ use crate::real_nodes_sim::search::SearchedSchedule;
 
 fn plan(style: Style, step: Step) -> Plan {
     let setup = Setup { broker_count: 0, ..Setup::voters(3) };
-    Plan { seed: 1, setup, style, joins_automatically: false, steps: vec![step] }
+    Plan {
+        seed: 1,
+        setup,
+        style,
+        joins_automatically: false,
+        steps: vec![step],
+        outages: Vec::new(),
+    }
 }
 
 fn slow(step: Step) -> Step {

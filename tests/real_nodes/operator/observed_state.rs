@@ -52,11 +52,13 @@ pub(super) struct NodeStart {
 }
 
 #[derive(Default)]
-pub(super) struct Witness {
+pub(super) struct ObservedState {
     /// The directories on which a node has run and that are not lost, without their older copies.
     pub(super) directories: BTreeMap<Uuid, Directory>,
     pub(super) starts: BTreeMap<Host, NodeStart>,
     pub(super) hidden_disk: PathBuf,
+    /// The operator does not want this controller back.
+    pub(super) retired_host: Option<Host>,
     pub(super) has_fault: bool,
     pub(super) committed: SeenMembership,
     /// The later memberships. `None`: too few nodes ran when it was proposed, so it must not be needed.
@@ -82,7 +84,7 @@ impl Operator<'_> {
 
     pub(super) fn note_start(&self, host: Host, line_count: usize) {
         let start = NodeStart { known_hosts: self.listed_hosts(), line_count };
-        self.witness.borrow_mut().starts.insert(host, start);
+        self.observed.borrow_mut().starts.insert(host, start);
     }
 
     /// The names of the writes that a node has applied.
@@ -97,19 +99,20 @@ impl Operator<'_> {
     }
 
     pub(super) fn look(&self) {
-        let (witness, now) = (&mut *self.witness.borrow_mut(), world::elapsed());
+        let (observed, now) = (&mut *self.observed.borrow_mut(), world::elapsed());
         let mut hosts = self.running_hosts();
         hosts.retain(|host| self.cluster.is_running(*host));
         let directory_id = |host: Host| self.cluster.observed().directory_ids[&host];
         for &host in &hosts {
             let (id, path) = (directory_id(host), self.cluster.disk(host));
             let has_log = |it: &Host| {
-                hosts.contains(it) && witness.settled_directories.contains(&directory_id(*it))
+                hosts.contains(it) && observed.settled_directories.contains(&directory_id(*it))
             };
             let meets_log =
-                !witness.has_fault && witness.starts[&host].known_hosts.iter().any(has_log);
+                !observed.has_fault && observed.starts[&host].known_hosts.iter().any(has_log);
             let node_id = self.node_ids.borrow()[&host];
-            if witness.settled_directories.contains(&id) && !witness.directories.contains_key(&id) {
+            if observed.settled_directories.contains(&id) && !observed.directories.contains_key(&id)
+            {
                 continue;
             }
             let new = Directory {
@@ -120,7 +123,7 @@ impl Operator<'_> {
                 meets_log_since: None,
                 has_met_log: false,
             };
-            let directory = witness.directories.entry(id).or_insert(new);
+            let directory = observed.directories.entry(id).or_insert(new);
             let has_run = now - directory.ran_at <= Duration::from_millis(LOOK_INTERVAL_MS + 1);
             let since = directory.meets_log_since.filter(|_| has_run).unwrap_or(now);
             (directory.host, directory.ran_at) = (host, now);
@@ -128,13 +131,13 @@ impl Operator<'_> {
             directory.has_met_log |= now - since > MEETING_TIME;
             let quorum = self.cluster.state(host).expect("it runs").quorum.clone();
             if quorum.active
-                && witness.seen_leaders.insert((id, quorum.epoch))
-                && witness
+                && observed.seen_leaders.insert((id, quorum.epoch))
+                && observed
                     .settled_writes
                     .first()
                     .is_some_and(|it| !self.writes_at(host).contains(it))
             {
-                witness.has_other_log = true;
+                observed.has_other_log = true;
                 if directory.has_met_log {
                     world::fail(
                         "second log",
@@ -145,20 +148,20 @@ impl Operator<'_> {
         }
         for host in hosts {
             let [committed, newest] = self.cluster.observed().views[&host].quorum.memberships();
-            if committed.position > witness.committed.position {
-                witness.committed = committed;
+            if committed.position > observed.committed.position {
+                observed.committed = committed;
             }
             let has_run = |id: &Uuid| {
-                witness.directories.get(id).is_none_or(|it| now - it.ran_at < NOTICE_TIME)
+                observed.directories.get(id).is_none_or(|it| now - it.ran_at < NOTICE_TIME)
             };
-            let is_known = |set| witness.committed.voter_sets.contains(set);
+            let is_known = |set| observed.committed.voter_sets.contains(set);
             let could_commit =
                 newest.voter_sets.iter().all(is_known) || newest.has_majorities(has_run);
-            witness
+            observed
                 .proposed
                 .entry(newest.position)
                 .or_insert_with(|| could_commit.then_some(newest));
         }
-        witness.proposed.retain(|position, _| *position > witness.committed.position);
+        observed.proposed.retain(|position, _| *position > observed.committed.position);
     }
 }
