@@ -67,7 +67,8 @@ class Replay(Cluster):
         create_objects(frames.Connection(self.kafka))
         self.brokers_up.pop().heartbeat(want_fence=True)
         self.heartbeats.start()
-        until("the node has noticed the fenced broker", lambda: self.http_json(NODE, "/readyz").get("problems"))
+        # The list is some seconds old, and each broker has been fenced after its registration.
+        until("the node has noticed the fencing", lambda: "offline_partitions" in str(self.http_json(NODE, "/readyz")))
 
     def send_heartbeats(self) -> None:
         while not self.stopping.wait(HEARTBEAT_SECONDS):
