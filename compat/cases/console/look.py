@@ -260,7 +260,7 @@ def a_broker_that_dies_is_one_event(look: Look) -> None:
     look.cluster.create(["alone-on-104"], [[104]])
     look.cluster.create([f"on-104-{topic}" for topic in range(24)], [[104, 101]])
     look.cluster.kill(104)
-    look.sees(r"1 broker is down \(fenced\).*yakt decommission.*1 partition is offline")
+    look.sees(r"1 broker is down \(fenced\).*decommission it.*1 partition is offline")
     look.sees(r"broker 104 is down \(fenced\): 24 topics changed leader, 1 partition offline")
     look.page.get_by_role("link", name="1 broker is down (fenced)").click()
     look.sees(r"104.*down \(fenced\) since")
