@@ -13,7 +13,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use super::peer_connection::PeerConnection;
-use crate::ids::{BrokerId, Voter};
+use crate::ids::Voter;
 use crate::quorum::fault_handler::FaultHandler;
 use crate::quorum::openraft_types::Member;
 use crate::quorum::publisher::Publisher;
@@ -153,7 +153,7 @@ struct ForwarderTask {
 
 /// The connection to one leader, and its outstanding requests.
 struct ForwardConnection {
-    leader: BrokerId,
+    leader: Voter,
     connection: PeerConnection,
     in_flight: VecDeque<SentRequest>,
 }
@@ -247,7 +247,9 @@ impl ForwarderTask {
     /// The connection to the current leader.
     async fn leader_connection(&mut self) -> Result<&mut ForwardConnection> {
         let mut leader = current_leader(&self.publisher)?;
-        if self.leader_connection.as_ref().is_some_and(|link| link.leader != leader.id) {
+        // A node that reads an old part of the log knows a former address of its leader, which another node can have now.
+        let is_outdated = |old: &Voter| old.id != leader.id || old.endpoints != leader.endpoints;
+        if self.leader_connection.as_ref().is_some_and(|link| is_outdated(&link.leader)) {
             self.drop_connection(&anyhow!("the leader changed"));
         }
         while self.leader_connection.is_none() {
@@ -255,7 +257,7 @@ impl ForwarderTask {
                 Ok(connection) => {
                     let in_flight = VecDeque::new();
                     self.leader_connection =
-                        Some(ForwardConnection { leader: leader.id, connection, in_flight });
+                        Some(ForwardConnection { leader: leader.clone(), connection, in_flight });
                 }
                 Err(error) => {
                     let previous_leader =
@@ -282,7 +284,7 @@ mod tests {
 
     use super::*;
     use crate::feed::PublishedState;
-    use crate::ids::{Endpoint, QuorumView, Uuid};
+    use crate::ids::{BrokerId, Endpoint, QuorumView, Uuid};
 
     /// A publisher whose leader is at this port.
     fn publisher_with_leader(port: u16) -> Publisher {
@@ -381,6 +383,19 @@ mod tests {
             async { publisher.edit_state(|state| state.quorum = next_state.quorum.clone()) };
         let (result, ()) = tokio::join!(task.leader_connection(), elect);
         assert!(result.is_ok());
+    }
+
+    #[tokio::test]
+    async fn connection_follows_the_leader_to_its_new_address() {
+        let listeners = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let ports = listeners.each_ref().map(|it| it.local_addr().unwrap().port());
+        let publisher = publisher_with_leader(ports[0]);
+        let (_forwarder, mut task) = unstarted_forwarder(publisher.clone());
+        for port in ports {
+            let quorum = publisher_with_leader(port).current_state().quorum.clone();
+            publisher.edit_state(|state| state.quorum = quorum);
+            assert_eq!(task.leader_connection().await.unwrap().leader.endpoints[0].port, port);
+        }
     }
 
     #[tokio::test]
