@@ -256,7 +256,7 @@ fn offline_partitions_name_the_broker_that_they_wait_for() {
     watched.set_fenced(3, 1, false);
     watched.assert_problems(expect![[r#"
         offline_partitions t-0
-          Clients can neither read nor write. 1 partition waits for broker 3. Check whether broker 3 runs. If it does not, start it. If it does, see its log, and check its connection to the controllers. If this lasts, `yakt elect` shows the candidates and what an election could lose. Only if broker 3 cannot return with its disks, elect other replicas with `yakt elect --yes`. That can lose the records that only the missing replicas have.
+          Clients can neither read nor write. 1 partition waits for broker 3. Check whether broker 3 runs. If it does not, start it. If it does, see its log, and check its connection to the controllers. If this lasts, `yakt elect` shows the candidates and what an election could lose. Only if broker 3 cannot return with its disks, read the plan of `yakt elect`, and confirm it as docs/lost-broker.md describes. That can lose the records that only the missing replicas have.
         offline_racks b
           Check the power and the network of brokers 2, 3. Stop no broker of another rack meanwhile.
         under_replicated_partitions t-0

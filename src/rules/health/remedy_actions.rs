@@ -114,7 +114,7 @@ remedy_actions! {
     EndDemotion, "end_demotion", Harmless, "After the maintenance, use `yakt demote {id} --cancel`.";
     ShowElection, "show_election", Harmless, "If this lasts, `yakt elect` shows the candidates and what an election could lose.";
     ElectLeaders, "elect_leaders", Loses("the records that only the missing replicas have"),
-        "Only if {broker} cannot return with {its|their} disks, elect other replicas with `yakt elect --yes`.";
+        "Only if {broker} cannot return with {its|their} disks, read the plan of `yakt elect`, and confirm it as docs/lost-broker.md describes.";
     ElectNamedBroker, "elect_named_broker", Loses("the records that this broker lacks, because the other replicas delete them"),
         "If the logs cannot be compared, you must name the broker that has the records: `yakt elect --topic TOPIC --partition N --broker ID`.";
     ReplaceBroker, "replace_broker", Loses("the records of which it has the only copy"),
