@@ -37,7 +37,7 @@ pub(crate) struct NodeObservations {
     pub(crate) metadata_standstill_ms: Mutex<BTreeMap<BrokerId, i64>>,
     pub(crate) broker_listeners: BrokerListeners,
     pub(crate) ended_processes: EndedProcesses,
-    /// Who has acted as a broker, and whom the ACLs have denied that.
+    /// The principals whose broker requests were accepted, and those whose requests the ACLs denied.
     pub(crate) broker_logins: BrokerLogins,
     pub(crate) failed_logins: FailedLogins,
     pub(crate) refused_registrations: RefusedRegistrations,

@@ -161,7 +161,7 @@ pub(crate) fn api_name(source: ChangeSource) -> Option<String> {
     }
 }
 
-/// Why the controller has written these records by itself. `None` if a request has caused them, except for voters.
+/// The reason for the records of a background task, or for a change of the voters. It is `None` for all other requests.
 pub(super) fn change_reason(
     origin: &RecordOrigin,
     batch: &Batch,
