@@ -84,6 +84,9 @@ enum Command {
     /// Exit status: 0 healthy, 2 problems, 1 no response.
     Status(status::StatusArgs),
     /// Check a configuration: directories, ports, host names, certificates, the other controllers and the access to the brokers.
+    ///
+    /// Without a file, it checks the controller that the environment variables configure.
+    #[command(mut_group("NodeFile", |group| group.required(false)))]
     Doctor {
         #[command(flatten)]
         node: NodeFile,

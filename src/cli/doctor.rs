@@ -2,11 +2,17 @@
 
 use std::process::ExitCode;
 
-use super::{NodeFile, block_on, load_settings, print_line};
+use super::{NodeFile, block_on, environment_variables, load_settings, print_line};
 use crate::admin::inspect::{self, Finding, Severity};
+use crate::settings::describe_controller;
 
 /// Prints the findings, errors first. The exit status is 1 if there are errors.
 pub(super) fn run_doctor(file: &NodeFile) -> anyhow::Result<ExitCode> {
+    anyhow::ensure!(
+        file.path().is_some()
+            || environment_variables().any(|(name, _)| describe_controller([&*name])),
+        "no environment variable configures a controller: name its properties file"
+    );
     let settings = load_settings(file.path(), &[])?;
     let (text, is_valid) = format_findings(block_on(inspect::examine(&settings, file.path()))?);
     print_line(&text)?;

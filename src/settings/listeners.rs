@@ -43,11 +43,11 @@ pub fn parse_listeners(text: &str) -> Result<Vec<Endpoint>, String> {
 }
 
 /// Parses `advertised.listeners`. The format is that of [`parse_listeners`], but wildcard hosts and port 0
-/// are refused, because other nodes must be able to connect.
+/// are refused, because other nodes must be able to connect. An empty host is allowed, as in Kafka.
 pub fn parse_advertised(text: &str) -> Result<Vec<Endpoint>, String> {
     let endpoints: Vec<Endpoint> = list(text).map(parse_endpoint).collect::<Result<_, _>>()?;
     for endpoint in &endpoints {
-        if endpoint.is_wildcard() || endpoint.port == 0 {
+        if endpoint.is_wildcard() && !endpoint.host.is_empty() || endpoint.port == 0 {
             return Err("it must name a host and a port that others can connect to".to_owned());
         }
     }
@@ -333,7 +333,7 @@ mod tests {
     #[test]
     fn advertised_listeners_must_be_reachable() {
         parse_advertised("CONTROLLER://example.org:9093").expect("valid");
-        for invalid_listeners in ["A://0.0.0.0:1", "A://[::]:1", "A://:1", "A://h:0"] {
+        for invalid_listeners in ["A://0.0.0.0:1", "A://[::]:1", "A://:0", "A://h:0"] {
             parse_advertised(invalid_listeners).expect_err(invalid_listeners);
         }
     }

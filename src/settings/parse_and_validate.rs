@@ -72,6 +72,7 @@ impl Settings {
     pub(super) fn check_consistency(&mut self, needs_security: bool) -> anyhow::Result<()> {
         self.check_node_id()?;
         self.check_listeners()?;
+        self.remove_advertised_listeners_without_host()?;
         self.read_listener_security()
             .or_else(|error| if needs_security { Err(error) } else { Ok(()) })?;
         self.check_quorum()
@@ -124,6 +125,19 @@ impl Settings {
             );
         }
         self.check_ports()
+    }
+
+    /// Such an entry only repeats its listener, so the node advertises what it would without it.
+    fn remove_advertised_listeners_without_host(&mut self) -> anyhow::Result<()> {
+        for entry in self.advertised_listeners.extract_if(.., |it| it.host.is_empty()) {
+            ensure!(
+                self.listeners.iter().any(|it| (&it.name, it.port) == (&entry.name, entry.port)),
+                "advertised.listeners={}://:{}: it needs a host, because listeners has another port",
+                entry.name,
+                entry.port
+            );
+        }
+        Ok(())
     }
 
     /// The listeners of `yakt.http.listeners`, then those of `yakt.http.metrics.listeners`.

@@ -79,6 +79,32 @@ fn status_and_doctor_inspect_secured_node() {
 }
 
 #[test]
+fn doctor_checks_a_controller_that_only_variables_configure() {
+    let (directory, address) = (temp_directory(), testkit::ports::free_address());
+    let root = directory.path();
+    assert_refused(
+        root,
+        &["doctor"],
+        "no environment variable configures a controller: name its properties file",
+    );
+    let doctor = |advertised_port: &str| {
+        let variables = [
+            ("KAFKA_PROCESS_ROLES", "controller"),
+            ("KAFKA_NODE_ID", "1"),
+            ("KAFKA_LISTENERS", &format!("CONTROLLER://{address}")),
+            ("KAFKA_ADVERTISED_LISTENERS", &format!("CONTROLLER://:{advertised_port}")),
+            ("KAFKA_CONTROLLER_QUORUM_VOTERS", &format!("1@{address}")),
+            ("YAKT_HTTP_LISTENERS", "http://127.0.0.1:0"),
+        ];
+        yakt_command(root, &["doctor"]).envs(variables).output().unwrap()
+    };
+    let output = successful_stdout(doctor(address.rsplit_once(':').unwrap().1));
+    assert!(output.contains(&format!("CONTROLLER://{address} is free")), "{output}");
+    let error = String::from_utf8(doctor("1").stderr).unwrap();
+    assert!(error.contains("it needs a host, because listeners has another port"), "{error}");
+}
+
+#[test]
 fn doctor_reports_configuration_errors() {
     let directory = temp_directory();
     let occupied_port = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");

@@ -587,3 +587,24 @@ fn check_clock_skew(findings: &mut Findings, address: &str, ahead_ms: Millis) {
         ),
     );
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn listeners_on_loopback_are_reported_if_the_quorum_has_other_hosts() {
+        for (host, warning_count) in [("127.0.0.2", 0), ("192.0.2.1", 1)] {
+            let settings = Settings {
+                controller_quorum_bootstrap_servers: vec![(host.to_owned(), 9093)],
+                ..Settings::default()
+            };
+            let mut findings = Findings::default();
+            check_host_names(&mut findings, &settings).await;
+            assert_eq!(
+                findings.0.iter().filter(|it| it.severity == Severity::Warning).count(),
+                warning_count
+            );
+        }
+    }
+}

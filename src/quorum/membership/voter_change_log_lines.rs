@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use crate::ids::{BrokerId, Voter};
 use crate::settings::listeners::join;
+use crate::sockets::{LOCALHOST, host_name};
 
 /// The procedure for a broker that cannot use the listener names or addresses in the log.
 pub(crate) const BROKER_REPAIR_SECTION: &str =
@@ -64,7 +65,11 @@ pub(crate) fn advice_after_address_change(
     let new_voter = new_voters.iter().find(|voter| voter.id == local_id)?;
     let (old_address, new_address) = (address(old_voter)?, address(new_voter)?);
     let servers = new_voters.iter().filter_map(address).collect::<Vec<_>>().join(",");
-    let has_moved = new_voter.endpoints.iter().all(|it| join(&it.host, it.port) != old_address);
+    // Formatting writes "localhost" for a listener on all interfaces, and the first start replaces that by the host name.
+    let has_moved = !new_voter.endpoints.iter().any(|it| {
+        join(&it.host, it.port) == old_address
+            || join(LOCALHOST, it.port) == old_address && it.host == host_name()
+    });
     let after_move = has_moved.then(|| {
         format!(
             "this controller has moved from {old_address} to {new_address}. Brokers that reach no controller at an old \
@@ -125,6 +130,22 @@ mod tests {
         assert!(advice.contains("need controller.quorum.bootstrap.servers=c:5,c:2:"), "{advice}");
         assert_eq!(advice_after_address_change(BrokerId(2), &old_voters, &new_voters), None);
         assert_eq!(advice_after_address_change(BrokerId(1), &[], &new_voters), None);
+    }
+
+    #[test]
+    fn host_name_in_place_of_localhost_is_no_move() {
+        let at = |host: &str, port| {
+            let mut voters = voters_from_specs(&[(1, 10, port)]);
+            host.clone_into(&mut voters[0].endpoints[0].host);
+            voters
+        };
+        let has_moved = |(host, port)| {
+            advice_after_address_change(BrokerId(1), &at(LOCALHOST, 1), &at(host, port)).is_some()
+        };
+        assert_eq!(
+            [(host_name(), 1), (host_name(), 2), ("other.example", 1)].map(has_moved),
+            [false, true, true]
+        );
     }
 
     #[test]
