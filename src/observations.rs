@@ -3,6 +3,7 @@
 
 mod broker_listeners;
 mod ended_processes;
+pub(crate) mod explanation;
 mod failed_logins;
 pub(crate) mod node_findings;
 pub(crate) mod observer_report;

@@ -15,6 +15,7 @@ use crate::feed::PublishedState;
 use crate::http::broker_configs::BrokerFileCache;
 use crate::ids::{BrokerId, ConfigResource};
 use crate::image::Image;
+use crate::observations::explanation::Explanation;
 use crate::observations::node_findings::{FindingKind, NodeFindings};
 use crate::rules::configs::overridden_settings::OverriddenSetting;
 use crate::rules::configs::{ConfigLayers, Overrides, cluster_defaults, overrides};
@@ -30,7 +31,7 @@ const REPORTED_MAX: usize = 10;
 const LOGIN_OPTION: &str = " --command-config admin.properties";
 
 /// The kind of each finding, and its observation.
-type Observations = BTreeSet<(FindingKind, String)>;
+type Observations = BTreeSet<(FindingKind, Explanation)>;
 
 /// Runs until the node stops.
 pub(super) async fn watch_settings(
@@ -73,12 +74,12 @@ pub(super) async fn watch_settings(
 
 /// Replaces the `reported` findings by the `current` ones, and logs those that are new.
 fn report(findings: &NodeFindings, reported: &mut Observations, current: Observations) {
-    for (kind, text) in reported.difference(&current) {
-        findings.clear(*kind, text);
+    for (kind, explanation) in reported.difference(&current) {
+        findings.clear(*kind, &explanation.text);
     }
-    for (kind, text) in current.difference(reported) {
-        findings.set(*kind, text, text.clone());
-        tracing::warn!("{text}");
+    for (kind, explanation) in current.difference(reported) {
+        findings.set(*kind, &explanation.text, explanation.clone());
+        tracing::warn!("{}", explanation.text);
     }
     *reported = current;
 }
@@ -122,7 +123,7 @@ pub(crate) async fn overridden_in_broker_files(
         let Ok(file) = file else { continue };
         let overridden = find_overridden(image, *id, file.values().collect());
         let overridden = overridden.iter().filter(|setting| setting.weakens_durability());
-        found.extend(overridden.map(|setting| (*id, setting.describe(*id, &connection))));
+        found.extend(overridden.map(|setting| (*id, setting.describe(*id, &connection).text)));
     }
     found
 }
@@ -145,12 +146,12 @@ async fn check_login_at_brokers(
     connector: &BrokerConnector,
     settings: &Settings,
     published: &watch::Receiver<Arc<PublishedState>>,
-) -> Option<(FindingKind, String)> {
+) -> Option<(FindingKind, Explanation)> {
     let security = match connector.security_with_public_error().await {
         Ok(security) => security,
         Err(error) => {
             let text = format!("the login at brokers cannot be used: {error:#}");
-            return Some((FindingKind::IneffectiveSetting, text));
+            return Some((FindingKind::IneffectiveSetting, text.into()));
         }
     };
     let state = Arc::clone(&published.borrow());
@@ -160,5 +161,5 @@ async fn check_login_at_brokers(
     let text = format!(
         "logs cannot be compared after an outage, because a broker cannot be asked: {error}"
     );
-    settings.compares_logs().then_some((FindingKind::Note, text))
+    settings.compares_logs().then_some((FindingKind::Note, text.into()))
 }

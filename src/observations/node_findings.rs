@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use serde::{Deserialize, Serialize};
 
+use super::explanation::Explanation;
 use crate::locks::lock;
 
 /// Most findings of one node. A kind has one for each voter, host name or file at most.
@@ -66,22 +67,30 @@ pub(crate) struct NodeFinding {
     pub(crate) problem: String,
     /// What was observed, without a subject node and without a full stop: "a sync has not returned for 12 s".
     pub(crate) observation: String,
+    /// The command that corrects it, if only this node can know that.
+    #[serde(default)]
+    pub(crate) command: Option<String>,
 }
 
 /// The current findings of one node. Clones share them.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct NodeFindings(Arc<Mutex<BTreeMap<(FindingKind, String), String>>>);
+pub(crate) struct NodeFindings(Arc<Mutex<BTreeMap<(FindingKind, String), Explanation>>>);
 
 impl NodeFindings {
     /// Sets or replaces the finding of this kind about `subject`: a voter, a host name, a file, or nothing. Returns whether it is
     /// new, so that the caller logs it once.
-    pub(crate) fn set(&self, kind: FindingKind, subject: &str, observation: String) -> bool {
+    pub(crate) fn set(
+        &self,
+        kind: FindingKind,
+        subject: &str,
+        observation: impl Into<Explanation>,
+    ) -> bool {
         let mut findings = lock(&self.0);
         let key = (kind, subject.to_owned());
         if findings.len() >= FINDINGS_MAX && !findings.contains_key(&key) {
             return false;
         }
-        findings.insert(key, observation).is_none()
+        findings.insert(key, observation.into()).is_none()
     }
 
     /// Removes a finding. Returns whether it was set.
@@ -96,10 +105,12 @@ impl NodeFindings {
 
     /// All findings, in the order of their kinds.
     pub(crate) fn all(&self) -> Vec<NodeFinding> {
-        let finding = |((kind, _), observation): (&(FindingKind, String), &String)| NodeFinding {
-            problem: kind.problem_name().to_owned(),
-            observation: observation.clone(),
-        };
+        let finding =
+            |((kind, _), observation): (&(FindingKind, String), &Explanation)| NodeFinding {
+                problem: kind.problem_name().to_owned(),
+                observation: observation.text.clone(),
+                command: observation.command.clone(),
+            };
         lock(&self.0).iter().map(finding).collect()
     }
 }
@@ -113,8 +124,11 @@ mod tests {
         let findings = NodeFindings::default();
         assert!(findings.set(FindingKind::SlowLink, "2", "first".to_owned()));
         assert!(!findings.set(FindingKind::SlowLink, "2", "second".to_owned()));
-        let expected =
-            NodeFinding { problem: "slow_links".to_owned(), observation: "second".to_owned() };
+        let expected = NodeFinding {
+            problem: "slow_links".to_owned(),
+            observation: "second".to_owned(),
+            command: None,
+        };
         assert_eq!(findings.all(), [expected]);
         assert!(!findings.clear(FindingKind::SlowLink, "3"));
         assert!(findings.clear(FindingKind::SlowLink, "2"));

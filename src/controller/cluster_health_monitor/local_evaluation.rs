@@ -184,6 +184,7 @@ impl HealthMonitor {
         NodeReport {
             condition,
             denied_brokers: Vec::new(),
+            lockout_commands: Vec::new(),
             claimed_brokers: Vec::new(),
             findings: self.observations.findings.all(),
             divergence: published_state.divergence.as_deref().map(str::to_owned),

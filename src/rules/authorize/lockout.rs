@@ -2,6 +2,7 @@
 
 use super::{AclOperation, AclResource, MatchingRule, RequestAuthorizer};
 use crate::image::acls::LITERAL;
+use crate::observations::explanation::Explanation;
 use crate::rules::acls::{ALL, ReadableAcl};
 use crate::text_escaping::{escape_line, quote_shell_argument};
 
@@ -14,7 +15,7 @@ impl RequestAuthorizer<'_> {
 
     /// Why the caller may not act as a broker, and the remedy at the controller with this address; `None` if it may. Nothing is
     /// logged or counted.
-    pub(crate) fn explain_lockout(&self, controller: &str) -> Option<String> {
+    pub(crate) fn explain_lockout(&self, controller: &str) -> Option<Explanation> {
         if self.allows_everything() {
             return None;
         }
@@ -47,11 +48,14 @@ impl RequestAuthorizer<'_> {
                 ),
             ),
         };
+        let controller = quote_shell_argument(controller);
+        let command =
+            format!("kafka-acls.sh --bootstrap-controller {controller} {options} --cluster");
+        let (cause, command) = (escape_line(&cause), escape_line(&command).into_owned());
         let text = format!(
-            "{cause}. If it is a broker of this cluster, run `kafka-acls.sh --bootstrap-controller {} {options} --cluster`, \
-             with the login of a super user as --command-config. Then start the broker.",
-            quote_shell_argument(controller)
+            "{cause}. If it is a broker of this cluster, run `{command}`, with the login of a super user as --command-config. \
+             Then start the broker."
         );
-        Some(escape_line(&text).into_owned())
+        Some(Explanation { text, command: Some(command) })
     }
 }

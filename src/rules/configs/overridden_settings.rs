@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use super::values::canonical;
 use super::{ConfigLayers, MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE, convert_to_ms};
 use crate::ids::BrokerId;
+use crate::observations::explanation::Explanation;
 use crate::rules::config_keys::{self, BROKER, ConfigKey, TOPIC};
 use crate::text_escaping::escape_line;
 
@@ -68,7 +69,7 @@ impl<'a> OverriddenSetting<'a> {
     /// `node`, whose file this is.
     ///
     /// There is a remedy only if it makes records safer. A stored value governs the brokers, so applying a file can delete records.
-    pub(crate) fn describe(&self, node: BrokerId, connection: &str) -> String {
+    pub(crate) fn describe(&self, node: BrokerId, connection: &str) -> Explanation {
         let entry = |name: &str, value: &str| {
             // A value with another entry in it can have any secret of the file.
             let is_secret = self.key.is_sensitive() || value.contains('=');
@@ -86,7 +87,7 @@ impl<'a> OverriddenSetting<'a> {
         if !self.weakens_durability() {
             return format!(
                 "{file_entry} in the file has no effect; {stored_entry} is stored for {scope}, and applies"
-            );
+            ).into();
         }
         // Kafka also refuses to delete the cluster's `min.insync.replicas`.
         let change = if self.has_cluster_value {
@@ -94,10 +95,14 @@ impl<'a> OverriddenSetting<'a> {
         } else {
             format!("--delete-config {name}")
         };
-        format!(
+        let command = format!(
+            "kafka-configs.sh {connection} --alter --entity-type brokers {entity} {change}"
+        );
+        let text = format!(
             "{file_entry} in the file has no effect, because {stored_entry} is stored for {scope}. To apply the file, run \
-             `kafka-configs.sh {connection} --alter --entity-type brokers {entity} {change}`. Otherwise remove the key from the file"
-        )
+             `{command}`. Otherwise remove the key from the file"
+        );
+        Explanation { text, command: Some(command) }
     }
 }
 
@@ -138,7 +143,7 @@ mod tests {
         let settings = OverriddenSetting::find_all(&layers);
         settings
             .iter()
-            .map(|it| (it.weakens_durability(), it.describe(BrokerId(7), "AT")))
+            .map(|it| (it.weakens_durability(), it.describe(BrokerId(7), "AT").text))
             .collect()
     }
 

@@ -197,7 +197,8 @@ impl HealthAssessment {
             self.remedies
                 .iter_mut()
                 .filter(|it| it.problem == name)
-                .for_each(|it| it.text.clone_from(&text));
+                .for_each(|it| (it.text, it.command) = (text.clone(), None));
+            self.remedies.dedup();
             problem.hint = text.into();
         }
         if note_count > 0 {

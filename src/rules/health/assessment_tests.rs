@@ -88,8 +88,11 @@ fn each_missing_piece_of_evidence_prevents_health() {
 
 #[test]
 fn findings_become_problems_also_those_of_a_later_release() {
-    let finding =
-        |problem: &str| NodeFinding { problem: problem.into(), observation: "seen".into() };
+    let finding = |problem: &str| NodeFinding {
+        problem: problem.into(),
+        observation: "seen".into(),
+        command: None,
+    };
     let result = assess_after(&healthy_cluster(), |it| {
         it.replicas.truncate(1);
         it.reports[0].findings = ["stalled_commits", "slow_disks", "notes"].map(finding).into();
@@ -144,7 +147,10 @@ fn broker_that_may_run_is_not_called_down() {
         silent.remedies[2].can_lose.is_some() && silent.remedies[2].text.contains("That can lose")
     );
     let refused = assess_after(&cluster, |it| it.reports[1].failed_logins = vec![1, 2]);
-    assert_eq!(actions(&refused), "correct_broker_login [2], correct_broker_login [2]");
+    assert_eq!(
+        actions(&refused),
+        "correct_broker_login [2], correct_broker_login [2], replace_broker [2]"
+    );
     assert_eq!(refused.health.problems[1].summary, "1 broker is fenced");
 }
 
@@ -173,6 +179,33 @@ fn text_of_a_client_becomes_no_command_and_no_placeholder() {
         (&*remedy.text, &remedy.command, remedy.grants_rights),
         ("Broker 7: `rm {id}`", &None, true)
     );
+}
+
+#[test]
+fn each_cause_of_refused_brokers_has_its_remedy() {
+    let result = assess_after(&healthy_cluster(), |it| {
+        it.reports[0].foreign_brokers = vec![(6, "other".into())];
+        it.reports[1].denied_brokers =
+            [(7, "a"), (8, "b"), (9, "a")].map(|(id, it)| (id, it.into())).into();
+        it.reports[1].lockout_commands =
+            [(7, "grant a"), (8, "grant b"), (9, "grant a")].map(|(id, it)| (id, it.into())).into();
+    });
+    expect!["grant_cluster_action [7, 9], grant_cluster_action [8], correct_brokers_controllers [6], format_broker [6]"].assert_eq(&actions(&result));
+    assert_eq!(result.remedies[1].command.as_deref(), Some("grant b"));
+    assert!(result.remedies[3].text.starts_with("If broker 6 has no data"));
+}
+
+#[test]
+fn command_that_stores_a_setting_needs_describe_configs() {
+    let mut cluster = healthy_cluster();
+    let mut result = assess_after(&cluster, |it| {
+        let (problem, command) = ("ineffective_settings".into(), Some("store a=2".into()));
+        it.reports[1].findings.push(NodeFinding { problem, observation: "a=2".into(), command });
+    });
+    assert_eq!(result.remedies[0].command.as_deref(), Some("store a=2"));
+    cluster.settings.authorizer_is_set = true;
+    result.hide_from(&cluster.decision_context(0).view);
+    assert!(!format!("{result:?}").contains("a=2"), "{result:?}");
 }
 
 #[test]

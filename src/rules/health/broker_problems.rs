@@ -224,7 +224,7 @@ impl<'a> BrokerProblems<'a> {
 
     /// Racks of several brokers that are all down, while other brokers are not.
     fn offline_racks(&self) -> Option<Diagnosis> {
-        let is_down = |it: &BrokerRegistration| self.may_be_down(it.id);
+        let is_down = |it: &BrokerRegistration| self.seems_down(it.id);
         if self.image.brokers().all(is_down) {
             return None;
         }
@@ -242,7 +242,7 @@ impl<'a> BrokerProblems<'a> {
     fn fenced_brokers(&self) -> Option<Diagnosis> {
         let brokers = || self.image.brokers().filter(|it| it.fenced).map(|broker| broker.id);
         let mut problem = FencedBrokers.of_nodes(brokers())?;
-        if !brokers().all(|id| self.may_be_down(id)) {
+        if !brokers().all(|id| self.seems_down(id)) {
             problem = problem.edit(|it| it.summary = it.summary.replace("down (fenced)", "fenced"));
         }
         // A broker may have changed its login.
@@ -294,9 +294,14 @@ impl<'a> BrokerProblems<'a> {
         }
     }
 
-    /// Whether nothing shows that a process of this broker runs.
+    /// Whether nothing proves that a process of this broker runs. Any client on its host can cause a failed login.
     fn may_be_down(&self, id: BrokerId) -> bool {
-        matches!(self.action_for(id), StartBrokers | CheckBrokers)
+        matches!(self.action_for(id), StartBrokers | CheckBrokers | CorrectBrokerLogin)
+    }
+
+    /// Whether nothing even suggests that it runs.
+    fn seems_down(&self, id: BrokerId) -> bool {
+        self.may_be_down(id) && !self.faults.failed_logins.contains(&id)
     }
 
     /// Moves the leaders away from the first of these brokers that has any, and that others can replace.

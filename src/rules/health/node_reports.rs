@@ -7,9 +7,11 @@ use serde::{Deserialize, Serialize};
 use super::controller_problems::is_unresponsive;
 use super::diagnosis::Diagnosis;
 use super::problem_kinds::ProblemKind::{self, *};
+use super::remedies::fill_template;
 use super::remedy_actions::RemedyAction::{self, *};
 use super::{HealthEvidence, NAMED_MAX, NodeCondition};
 use crate::ids::{BrokerId, Millis, QuorumView};
+use crate::observations::explanation::Explanation;
 use crate::observations::node_findings::{FindingKind, NodeFinding};
 
 /// With less free space than this a disk is nearly full: the default retention of the metadata log may take as much. For
@@ -40,6 +42,9 @@ pub(crate) struct NodeReport {
     /// The brokers that its ACLs lock out, with the reason and the remedy. They exit before they find the leader.
     #[serde(default)]
     pub(crate) denied_brokers: Vec<(i32, String)>,
+    /// The command that ends the lockout of each. Releases up to 0.4.0 have it only in the text.
+    #[serde(default)]
+    pub(crate) lockout_commands: Vec<(i32, String)>,
     /// The ids of brokers that other denied clients have used, each with a sentence that names the client.
     #[serde(default)]
     pub(crate) claimed_brokers: Vec<(i32, String)>,
@@ -64,7 +69,7 @@ impl NodeReport {
 
     /// The notes in these reports, as sentences.
     pub(crate) fn notes<'a>(reports: impl IntoIterator<Item = &'a Self>) -> Vec<String> {
-        merge_observations(reports, FindingKind::Note)
+        merge_findings(reports, FindingKind::Note).map(|(_, note)| note.text).collect()
     }
 
     pub(super) fn has_finding(&self, problem: &str) -> bool {
@@ -84,23 +89,23 @@ pub(crate) fn unreported_voters(
 }
 
 /// One sentence for each observation of this kind, with the nodes that have made it. Controllers mostly have equal files.
-fn merge_observations<'a>(
+fn merge_findings<'a>(
     reports: impl IntoIterator<Item = &'a NodeReport>,
     kind: FindingKind,
-) -> Vec<String> {
-    let mut nodes_by_observation = BTreeMap::<&str, BTreeSet<i32>>::new();
+) -> impl Iterator<Item = (Vec<BrokerId>, Explanation)> {
+    let mut findings = BTreeMap::<&str, (BTreeSet<_>, Option<&String>)>::new();
     for report in reports {
         for finding in report.findings.iter().filter(|it| it.problem == kind.problem_name()) {
-            let nodes = nodes_by_observation.entry(&finding.observation).or_default();
-            nodes.insert(report.condition.node_id);
+            let (nodes, command) = findings.entry(&finding.observation).or_default();
+            nodes.insert(report.id());
+            *command = command.or(finding.command.as_ref());
         }
     }
-    let sentence = |(observation, nodes): (&str, BTreeSet<i32>)| {
-        let noun = if nodes.len() == 1 { "Controller" } else { "Controllers" };
-        let ids: Vec<_> = nodes.iter().map(i32::to_string).collect();
-        format!("{noun} {}: {observation}.", ids.join(", "))
-    };
-    nodes_by_observation.into_iter().take(NAMED_MAX).map(sentence).collect()
+    findings.into_iter().take(NAMED_MAX).map(|(observation, (nodes, command))| {
+        let nodes = Vec::from_iter(nodes);
+        let text = format!("{}: {observation}.", fill_template("{Controller}", &nodes));
+        (nodes, Explanation { text, command: command.cloned() })
+    })
 }
 
 /// The problems that the nodes have reported of themselves.
@@ -134,8 +139,10 @@ fn diagnose_finding(reports: &[NodeReport], name: &str) -> Option<Diagnosis> {
     // The reporting node is the target, unless it has only seen an effect of another one.
     let (actions, targets): (&[RemedyAction], _) = match kind {
         IneffectiveSettings => {
-            let detail = merge_observations(reports, FindingKind::IneffectiveSetting).join(" ");
-            return Some(problem.advise(CorrectSetting.with_detail(ids, &detail)));
+            let findings = merge_findings(reports, FindingKind::IneffectiveSetting);
+            return Some(problem.advise_all(findings.map(|(ids, it)| {
+                CorrectSetting.with_detail(ids, &it.text).with_command(it.command.as_ref())
+            })));
         }
         StalledCommits => (&[CheckControllerDisks, CheckControllerLinks], Vec::new()),
         UnreachableAddresses => (&[CorrectAdvertisedAddress, CheckControllerLinks], Vec::new()),
@@ -174,6 +181,7 @@ mod tests {
         let finding = |(problem, observation): &(&str, &str)| NodeFinding {
             problem: (*problem).to_owned(),
             observation: (*observation).to_owned(),
+            command: None,
         };
         let condition = NodeCondition { node_id, ..NodeCondition::default() };
         let findings = findings.iter().map(finding).collect();

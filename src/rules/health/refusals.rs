@@ -8,10 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::broker_faults::heartbeat_age_ms_max;
 use super::diagnosis::Diagnosis;
 use super::problem_kinds::ProblemKind::*;
+use super::remedies::fill_template;
 use super::remedy_actions::RemedyAction::*;
 use super::{HealthEvidence, NAMED_MAX, NodeReport};
 use crate::ids::{ApiKey, BrokerId};
 use crate::image::Image;
+use crate::observations::explanation::Explanation;
 use crate::observations::refusals::{BrokerLogins, ClientIdentity, RETRY_PAUSE_MS_MAX};
 use crate::rules::authorize::RequestAuthorizer;
 use crate::rules::client_endpoints::{own_address, voter_address};
@@ -47,7 +49,9 @@ impl NodeReport {
             brokers.filter(|it| is_denied(view, it)).map(|it| it.principal).collect();
         for (BrokerId(id), client) in denials {
             if locked_out.contains(&client.principal) {
-                self.denied_brokers.extend(explain_lockout(view, &client).map(|text| (id, text)));
+                let Some(lockout) = explain_lockout(view, &client) else { continue };
+                self.denied_brokers.push((id, lockout.text));
+                self.lockout_commands.extend(lockout.command.map(|command| (id, command)));
             } else {
                 let text = format!(
                     "A client at {} claims the id of broker {id}, but its user {} may not act as a broker.",
@@ -91,7 +95,7 @@ fn is_denied(view: &ReadContext<'_>, client: &ClientIdentity) -> bool {
     !RequestAuthorizer::of(&view, ApiKey::Fetch).may_act_as_broker()
 }
 
-fn explain_lockout(view: &ReadContext<'_>, client: &ClientIdentity) -> Option<String> {
+fn explain_lockout(view: &ReadContext<'_>, client: &ClientIdentity) -> Option<Explanation> {
     let caller = kafka_caller(view, client);
     let view = ReadContext { caller: &caller, ..*view };
     let address = voter_address(&view, view.settings.node_id).or_else(|| own_address(&view));
@@ -133,34 +137,69 @@ pub(super) fn refused_broker_ids(evidence: &HealthEvidence<'_>) -> BTreeSet<Brok
     reported.map(|it| BrokerId(it.0)).chain(refused).chain(diverged).collect()
 }
 
-/// The remedy is that for the first of these brokers.
+/// Why a broker cannot register.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum RefusalCause<'a> {
+    Lockout { text: &'a str, command: Option<&'a String> },
+    OtherCluster { cluster_id: &'a str, is_id_taken: bool },
+    Registration { reason: &'a str },
+}
+
+fn refusal_cause<'a>(evidence: &HealthEvidence<'a>, id: BrokerId) -> Option<RefusalCause<'a>> {
+    let entry = |list: &'a [(i32, String)]| list.iter().rfind(|it| it.0 == id.0).map(|it| &it.1);
+    let mut reports = evidence.reports.iter().rev();
+    Some(
+        if let Some((text, report)) =
+            reports.clone().find_map(|it| Some((entry(&it.denied_brokers)?, it)))
+        {
+            RefusalCause::Lockout { text, command: entry(&report.lockout_commands) }
+        } else if let Some(cluster_id) = reports.find_map(|it| entry(&it.foreign_brokers)) {
+            let is_id_taken = evidence.cluster.view.image.broker(id).is_some_and(|it| !it.fenced);
+            RefusalCause::OtherCluster { cluster_id, is_id_taken }
+        } else {
+            let (_, reason) = evidence.cluster.refused_brokers.iter().find(|it| it.0 == id)?;
+            RefusalCause::Registration { reason }
+        },
+    )
+}
+
+/// Brokers with the same cause share a remedy.
 fn refused_brokers(evidence: &HealthEvidence<'_>, ids: &BTreeSet<BrokerId>) -> Option<Diagnosis> {
-    let (id, problem) = (*ids.first()?, RefusedBrokers.of_nodes(ids.clone())?);
-    let reported = |list: fn(&NodeReport) -> &Vec<(i32, String)>| {
-        evidence.reports.iter().flat_map(list).rfind(|it| it.0 == id.0).map(|it| &it.1)
-    };
-    Some(if let Some(explanation) = reported(|it| &it.denied_brokers) {
-        problem.advise(GrantClusterAction.with_detail([id], explanation))
-    } else if let Some(foreign_id) = reported(|it| &it.foreign_brokers) {
-        let (foreign_id, own_id) =
-            (escape_line(foreign_id), &evidence.cluster.view.settings.cluster_id);
-        let is_taken = evidence.cluster.view.image.broker(id).is_some_and(|it| !it.fenced);
-        let other_process =
-            is_taken.then(|| "That is another process than the registered broker.".to_owned());
-        problem
-            .state([format!(
-                "Broker {}: It has the cluster id {foreign_id}, but this cluster has {own_id}.",
-                id.0
-            )])
-            .state(other_process)
-            .advise(CorrectBrokersControllers.at([id]))
-            .advise(
-                (!is_taken).then(|| FormatBroker.with_detail([id], &quote_shell_argument(own_id))),
-            )
-    } else {
-        let (_, reason) = evidence.cluster.refused_brokers.iter().find(|it| it.0 == id)?;
-        problem.advise(CorrectRegistration.with_detail([id], reason))
-    })
+    let mut problem = RefusedBrokers.of_nodes(ids.clone())?;
+    let mut brokers_by_cause = BTreeMap::<_, Vec<_>>::new();
+    for id in ids {
+        brokers_by_cause.entry(refusal_cause(evidence, *id)?).or_default().push(*id);
+    }
+    let own_id = &evidence.cluster.view.settings.cluster_id;
+    for (cause, ids) in brokers_by_cause.into_iter().take(NAMED_MAX) {
+        problem = match cause {
+            RefusalCause::Lockout { text, command } => {
+                problem.advise(GrantClusterAction.with_detail(ids, text).with_command(command))
+            }
+            RefusalCause::Registration { reason } => {
+                problem.advise(CorrectRegistration.with_detail(ids, reason))
+            }
+            RefusalCause::OtherCluster { cluster_id, is_id_taken } => {
+                let (subject, cluster_id) =
+                    (fill_template("{Broker}: {It|Each}", &ids), escape_line(cluster_id));
+                problem
+                    .state([format!(
+                        "{subject} has the cluster id {cluster_id}, but this cluster has {own_id}."
+                    )])
+                    .state(
+                        is_id_taken.then(|| {
+                            "That is another process than the registered broker.".to_owned()
+                        }),
+                    )
+                    .advise(CorrectBrokersControllers.at(ids.clone()))
+                    .advise(
+                        (!is_id_taken)
+                            .then(|| FormatBroker.with_detail(ids, &quote_shell_argument(own_id))),
+                    )
+            }
+        };
+    }
+    Some(problem)
 }
 
 #[cfg(test)]

@@ -13,6 +13,8 @@ pub(super) struct Remedy {
     targets: Vec<BrokerId>,
     /// Takes the place of `{detail}` in the texts of the action.
     detail: String,
+    /// The command of an action whose text has none of its own.
+    reported_command: Option<String>,
     loss: Option<&'static str>,
 }
 
@@ -28,7 +30,7 @@ pub(crate) struct AdvisedRemedy {
     pub(crate) targets: Vec<i32>,
     /// The action in sentences, with its condition and what it can lose.
     pub(crate) text: String,
-    /// Its first command, if it has a fixed one. Words in capitals are placeholders.
+    /// Its first command, if it has one. Words in capitals are placeholders.
     pub(crate) command: Option<String>,
     /// Whether it applies only under the condition in its text, after the other remedies.
     pub(crate) is_fallback: bool,
@@ -58,7 +60,7 @@ impl RemedyAction {
 impl From<RemedyAction> for Remedy {
     fn from(action: RemedyAction) -> Self {
         let loss = if let ActionRisk::Loses(loss) = action.row().risk { Some(loss) } else { None };
-        Self { action, targets: Vec::new(), detail: String::new(), loss }
+        Self { action, targets: Vec::new(), detail: String::new(), reported_command: None, loss }
     }
 }
 
@@ -74,6 +76,10 @@ impl Remedy {
         Self { loss, ..self }
     }
 
+    pub(super) fn with_command(self, command: Option<&String>) -> Self {
+        Self { reported_command: command.cloned(), ..self }
+    }
+
     pub(super) fn to_advice(&self, problem: &str) -> AdvisedRemedy {
         let row = self.action.row();
         let mut text = self.fill(row.text);
@@ -86,8 +92,13 @@ impl Remedy {
             action: row.name.to_owned(),
             targets: self.targets.iter().map(|id| id.0).collect(),
             text,
-            // The command comes from the table, because a detail can have the text of a client.
-            command: row.text.split('`').nth(1).map(|command| self.fill(command)),
+            // The command never comes from the detail, which can have the text of a client.
+            command: row
+                .text
+                .split('`')
+                .nth(1)
+                .map(|command| self.fill(command))
+                .or_else(|| self.reported_command.clone()),
             is_fallback: self.loss.is_some() || row.risk == ActionRisk::Fallback,
             can_lose: self.loss.map(str::to_owned),
             grants_rights: row.risk == ActionRisk::GrantsRights,

@@ -75,7 +75,8 @@ remedy_actions! {
     CheckControllerLinks, "check_controller_links", Harmless,
         "Check the network of {controller}: packet loss, the MTU, firewalls, NATs and DNS.";
     CheckControllerPauses, "check_controller_pauses", Harmless,
-        "Check the controllers for pauses, lack of CPU and packet loss, or raise controller.quorum.election.timeout.ms.";
+        "Check the controllers for pauses, lack of CPU and packet loss, or raise controller.quorum.election.timeout.ms and \
+         controller.quorum.fetch.timeout.ms above the longest pause.";
     CorrectAdvertisedAddress, "correct_advertised_address", Harmless,
         "If advertised.listeners of that voter is wrong, correct it, and restart the voter.";
     CheckNameServers, "check_name_servers", Harmless, "Check the name servers of {controller}.";
@@ -128,9 +129,9 @@ remedy_actions! {
     CorrectRegistration, "correct_registration", Harmless, "{Broker}: {detail}";
     GrantClusterAction, "grant_cluster_action", GrantsRights, "{Broker}: {detail}";
     CorrectBrokersControllers, "correct_brokers_controllers", Harmless,
-        "If it belongs to another cluster, correct the addresses of its controllers. Do not edit meta.properties: it would discard its partitions.";
+        "If {|one of }{broker} belongs to another cluster, correct the addresses of its controllers. Do not edit meta.properties: it would discard its partitions.";
     FormatBroker, "format_broker", Loses("everything in these directories"),
-        "If it has no data, stop it, empty its directories, and run `kafka-storage.sh format -t {detail} -c FILE --no-initial-controllers`.";
+        "If {|one of }{broker} has no data, stop it, empty its directories, and run `kafka-storage.sh format -t {detail} -c FILE --no-initial-controllers`.";
     AllowInternalTopic, "allow_internal_topic", Harmless, "{detail}";
     InformTopicOwners, "inform_topic_owners", Harmless,
         "Inform the owners of the topics. `yakt tail` shows the elections. This problem ends 10 minutes after the last one.";

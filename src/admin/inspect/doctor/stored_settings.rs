@@ -27,7 +27,7 @@ pub(super) async fn check_stored_settings(
     if overridden.is_empty() {
         findings.add_passed(CATEGORY, "they override no key of this file");
     }
-    overridden.into_iter().for_each(|(_, text)| findings.add_warning(CATEGORY, text));
+    overridden.into_iter().for_each(|(_, it)| findings.add_warning(CATEGORY, it.text));
 
     let settings = Arc::new(settings.clone());
     let requests = overridden_in_broker_files(image, &settings);
