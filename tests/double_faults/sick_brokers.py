@@ -15,6 +15,7 @@ import subprocess
 import sys
 import threading
 import time
+import urllib.request
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -25,8 +26,9 @@ from confluent_kafka.admin import NewTopic
 
 from harness import clients, frames, network
 from harness.namespaces import Net
-from harness.node import random_cluster_id, run_yakt
+from harness.node import YAKT, random_cluster_id, run_yakt
 from harness.progress import note, say, until
+from harness.remedies import find_remedy, printed_command
 from harness.stock import RUN, Server, StockCluster, format_node
 
 ASSIGNMENT = [list(it) for it in itertools.permutations((1, 2, 3))]
@@ -109,9 +111,17 @@ class Trial:
         note(run_yakt("status", self.cluster.at_controllers).stdout)
         return hint
 
-    def run_command(self, hint: str) -> None:
-        """Runs the first command in a hint."""
-        self.run_yakt(*re.findall(r"`yakt ([^`]+)`", hint)[0].split())
+    def await_remedy(self, action: str, targets: list[int] | None = None) -> dict:
+        status = partial(run_yakt, "status", self.cluster.at_controllers, "--json")
+        return until(f"the status advises {action}", lambda: find_remedy(status().stdout, action, targets), pause=1)
+
+    def run_remedy(self, action: str, targets: list[int] | None = None) -> None:
+        """Runs the command that the status prints for this action."""
+        program, _, arguments = printed_command(self.await_remedy(action, targets)).partition(" ")
+        if program == "yakt":
+            self.run_yakt(*arguments.split())
+        else:
+            self.cluster.tools(f"{program.removesuffix('.sh')} {arguments}")
 
     def run_yakt(self, *words: str) -> None:
         done = run_yakt(*words[:2], self.cluster.at_controllers, *words[2:])
@@ -167,9 +177,9 @@ def metadata_dir(cluster: StockCluster, broker: int) -> str:
 def isolated_leader(trial: Trial) -> None:
     """The followers cannot reach broker 1."""
     drop_at_listener(trial, 1, [hosts.broker_host(2), hosts.broker_host(3)])
-    hint = trial.await_problem("isolated_leaders", ["1"])
+    trial.await_problem("isolated_leaders", ["1"])
     assert "dropped_brokers" not in trial.problems()
-    trial.run_command(hint)
+    trial.run_remedy("demote_broker", [1])
     trial.await_writes()
     drop_at_listener(trial, 1, [])
     trial.run_yakt("demote", "1", "--cancel")
@@ -178,18 +188,46 @@ def isolated_leader(trial: Trial) -> None:
 def hanging_disk(trial: Trial) -> None:
     """The data disk of broker 1 hangs."""
     hang(trial.cluster.disk(1))
-    hint = trial.await_problem("dropped_brokers", ["1"])
+    trial.await_problem("dropped_brokers", ["1"])
+    trial.await_remedy("check_broker_hosts", [1])
     trial.await_problem("partitions_of_dropped_brokers", [f"{trial.topic}-0", f"{trial.topic}-1"])
-    trial.run_command(hint)
+    trial.run_remedy("demote_broker", [1])
     trial.await_writes()
     hang("")
     trial.run_yakt("demote", "1", "--cancel")
 
 
+def observed_hanging_disk(trial: Trial) -> None:
+    """The same, as `yakt observe` sees it, which cannot demote a broker."""
+    cluster, broker, url = trial.cluster, trial.cluster.brokers[1], "http://127.0.0.1:8080"
+    keys = [f"--override=yakt.http.listeners={url}", f"--override=metadata.log.dir={cluster.disk('observer')}"]
+    observer = Server("observer", [YAKT, "observe", cluster.at_controllers, *keys], url, os.environ)
+
+    def advises_stop() -> dict | None:
+        with urllib.request.urlopen(f"{url}/v1/health", timeout=30) as response:
+            health = response.read()
+        return find_remedy(health, "stop_broker", [1])
+
+    try:
+        observer.start()
+        trial.await_writes()
+        hang(cluster.disk(1))
+        until("the observer advises to stop broker 1", advises_stop, 120, pause=1)
+    finally:
+        observer.ensure_stopped()
+    broker.popen().terminate()
+    trial.await_writes()
+    hang("")
+    broker.stop()
+    trial.start([1])
+
+
 def stale_metadata(trial: Trial) -> None:
     """The metadata disk of broker 1 hangs."""
     hang(metadata_dir(trial.cluster, 1))
-    trial.run_command(trial.await_problem("brokers_without_metadata", ["1"]))
+    trial.await_problem("brokers_without_metadata", ["1"])
+    trial.await_remedy("restart_brokers", [1])
+    trial.run_remedy("demote_broker", [1])
     trial.await_writes()
     trial.cluster.brokers[1].kill()
     hang("")
@@ -213,7 +251,7 @@ def flapping(trial: Trial) -> None:
         trial.await_in_sync()
     hint = trial.await_problem("flapping_brokers", ["1"])
     assert "Stop broker 1 if" in hint
-    trial.run_command(hint)
+    trial.run_remedy("stop_flapping_broker", [1])
     trial.cluster.brokers[1].terminate()
     trial.await_writes()
     trial.start([1])
@@ -224,7 +262,9 @@ def silent_listener(trial: Trial) -> None:
     # The controller checks the listeners of a broker at its first heartbeat after it is unfenced.
     time.sleep(3)
     drop_at_listener(trial, 1, [0, hosts.CONTROLLER_HOST])
-    trial.run_command(trial.await_problem("unreachable_brokers", ["1"]))
+    trial.await_problem("unreachable_brokers", ["1"])
+    trial.await_remedy("check_broker_listeners", [1])
+    trial.run_remedy("demote_broker", [1])
     trial.await_writes()
     drop_at_listener(trial, 1, [])
     trial.run_yakt("demote", "1", "--cancel")
@@ -234,18 +274,20 @@ def other_cluster_id(trial: Trial) -> None:
     """Broker 1 gets new disks, which are formatted with another cluster id."""
     cluster, server = trial.cluster, trial.cluster.brokers[1]
 
-    def format_disks(cluster_id: str) -> None:
+    def empty_disks() -> None:
         for folder in (cluster.disk(1), metadata_dir(cluster, 1)):
             shutil.rmtree(folder)
-        format_node(server.command[-1], cluster_id, os.environ)
 
     server.terminate()
-    format_disks(random_cluster_id())
+    empty_disks()
+    format_node(server.command[-1], random_cluster_id(), os.environ)
     server.start(wait=False)
-    hint = trial.await_problem("refused_brokers", ["1"])
+    trial.await_problem("refused_brokers", ["1"])
     assert not trial.brokers_to_start(trial.problems()["fenced_brokers"]["hint"])
+    command = printed_command(trial.await_remedy("format_broker", [1]), FILE=server.command[-1])
     server.kill()
-    format_disks(re.findall(r"`kafka-storage.sh format -t (\S+)", hint)[0])
+    empty_disks()
+    cluster.tools(command.replace(".sh", "", 1))
     trial.start([1])
 
 
@@ -258,7 +300,8 @@ def other_clusters_broker(trial: Trial) -> None:
     format_node(path, random_cluster_id(), os.environ)
     server = cluster.brokers[9] = Server("other-cluster", [*model.command[:-1], path], model.start_pattern, os.environ)
     server.start(wait=False)
-    assert "correct the addresses of its controllers" in trial.await_problem("refused_brokers", ["9"])
+    trial.await_problem("refused_brokers", ["9"])
+    trial.await_remedy("correct_brokers_controllers", [9])
     server.kill()
     cluster.write("9", cluster.common() | keys | {"controller.quorum.bootstrap.servers": f"{host}:10"})
     server.start(wait=False)
@@ -270,8 +313,8 @@ def overridden_setting(trial: Trial) -> None:
     """A stored min.insync.replicas is lower than the one in the controller's file."""
     change = "--alter --entity-type brokers --entity-default --add-config min.insync.replicas=1"
     trial.cluster.tools(f"kafka-configs --bootstrap-controller {trial.cluster.at_controllers} {change}")
-    options = re.findall(r"`kafka-configs.sh ([^`]+)`", trial.await_problem("ineffective_settings"))[0]
-    trial.cluster.tools(f"kafka-configs {options}")
+    trial.await_problem("ineffective_settings")
+    trial.run_remedy("correct_setting")
 
 
 def rack_down(trial: Trial) -> None:
@@ -279,6 +322,7 @@ def rack_down(trial: Trial) -> None:
     for id in (2, 3):
         trial.cluster.brokers[id].kill()
     assert "brokers 2, 3" in trial.await_problem("offline_racks", ["south"])
+    trial.await_remedy("check_rack", [2, 3])
     trial.cluster.brokers[1].terminate()
     trial.start([2, 3])
     hint = trial.await_problem("offline_partitions")
@@ -333,7 +377,7 @@ def protected_removal(trial: Trial) -> None:
 CASES: dict[str, Callable[[Trial], None]] = {
     case.__name__.replace("_", "-"): case
     for case in (
-        *(isolated_leader, hanging_disk, stale_metadata, stale_broker, protected_removal),
+        *(isolated_leader, hanging_disk, observed_hanging_disk, stale_metadata, stale_broker, protected_removal),
         *(flapping, silent_listener, other_cluster_id, other_clusters_broker, overridden_setting, rack_down),
     )
 }

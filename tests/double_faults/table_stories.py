@@ -21,6 +21,7 @@ from harness import clients, network
 from harness.namespaces import on_host
 from harness.node import run_yakt
 from harness.progress import TIMEOUT_SECONDS, note, until
+from harness.remedies import find_remedy, printed_command
 from harness.stock import NEWEST, ON_YAKT, StockCluster
 
 Results = Iterator[tuple[str, Counts]]
@@ -237,10 +238,12 @@ def moved_replica(replicas: Replicas) -> Results:
     replicas.replace_disk(2, cluster.disk(2))
     replicas.start(2)
     if ON_YAKT and offline(replicas, list(topics), SHORT_WAIT_SECONDS)["partitions offline"][0]:
-        assert "yakt elect --topic TOPIC --partition N --broker ID" in run_yakt("status", cluster.at_controllers).stdout
+        status = run_yakt("status", cluster.at_controllers, "--json").stdout
+        remedy = find_remedy(status, "elect_named_broker")
+        assert remedy, status
         assert yakt(replicas, "elect", "--yes") == 2, "a leader is elected without its name"
         for topic in topics:
-            assert yakt(replicas, "elect", "--topic", topic, "--partition", "0", "--broker", "1", "--yes") == 0
+            assert yakt(replicas, *printed_command(remedy, TOPIC=topic, N=0, ID=1).split()[1:], "--yes") == 0
     yield "moved-replica", offline_and_lost(replicas, list(topics))
 
 

@@ -20,6 +20,7 @@ use yakt::ids::Uuid;
 
 use crate::binary::{YAKT, start_standalone, temp_directory, yakt_command};
 use crate::health::{start_quorum, wait_for_problem};
+use crate::remedies::wait_for_remedy;
 use crate::requests;
 
 /// No broker of these tests is fenced for silence.
@@ -103,6 +104,7 @@ fn repeatedly_refused_internal_topic_is_a_problem_until_it_exists() {
     assert_eq!(problem["objects"], json!(["__consumer_offsets"]));
     assert!(hint(&problem).contains("lower offsets.topic.replication.factor in"), "{problem}");
     node.wait_for_log("cannot be created. Consumer groups cannot work without __consumer_offsets");
+    wait_for_remedy(&node, "allow_internal_topic", &[]);
     assert_eq!((create(1), is_reported()), (0, false));
 }
 
@@ -136,6 +138,10 @@ fn broker_that_a_follower_denies_is_reported_with_the_acl_until_that_is_removed(
         nodes[1].kafka_address()
     );
     assert_eq!(hint(&wait_for_problem(&nodes[0], "refused_brokers")), expected);
+    assert_eq!(
+        wait_for_remedy(&nodes[0], "grant_cluster_action", &[7])["command"].as_str(),
+        expected.split('`').nth(1)
+    );
     let filter = DeleteAclsFilter::default()
         .with_resource_type_filter(cluster.0)
         .with_resource_name_filter(None)
@@ -257,6 +263,7 @@ fn voter_at_an_unreachable_address_is_a_problem_until_the_address_is_corrected()
     let problem = wait_for_problem(&nodes[0], "unreachable_addresses");
     let expected = format!("voter 3: {closed_address} cannot be reached");
     assert!(hint(&problem).contains(&expected), "{problem}");
+    wait_for_remedy(&nodes[0], "correct_advertised_address", &[]);
     third_node.stop();
     let _third_node = start(2, &advertise(&addresses[2]));
     nodes[0].wait_for_response_text("/v1/health", HEALTHY);

@@ -170,6 +170,7 @@ fn reactivated_old_controllers_are_reported() {
     wait_for_metric(1);
     let problems = ["diverged_controllers", "old_controllers_active"];
     crate::health::assert_problems_reported(&node, &problems);
+    crate::remedies::wait_for_remedy(&node, "stop_old_controllers", &[]);
     old_controller.stop();
     wait_for_metric(0);
     // From its second start on it is in a later epoch than ours.

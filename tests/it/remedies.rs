@@ -2,21 +2,26 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::{
-    BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest, MetadataRequest,
+    BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest, ControllerRegistrationRequest,
+    MetadataRequest,
 };
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use testkit::node::{CLUSTER, Node, encode_request, three_voter_configs};
 use testkit::ports::free_address;
+use yakt::format::bootstrap_checkpoint::{BOOTSTRAP_FILE, bootstrap, read_beginning};
 use yakt::ids::Uuid;
+use yakt::records::ConfigRecord;
 
 use crate::binary::{YAKT, start_standalone, successful_stdout, temp_directory, yakt_command};
 use crate::requests::{TOPIC, broker_registration, create_topic_request, set_config_request};
 
 const LONG_SESSIONS: &str = "broker.session.timeout.ms=600000\nyakt.crash.detection.enable=false\n";
 
-fn wait_for_remedy(node: &Node, action: &str, targets: &[i32]) -> Value {
+pub(crate) fn wait_for_remedy(node: &Node, action: &str, targets: &[i32]) -> Value {
     loop {
         node.wait_for_response_text(
             "/v1/health",
@@ -37,7 +42,8 @@ fn wait_until_healthy(node: &Node) {
 
 fn output_of(directory: &Path, command: &str) -> String {
     let words: Vec<_> = command.strip_prefix("yakt ").unwrap().split(' ').collect();
-    String::from_utf8(yakt_command(directory, &words).output().unwrap().stdout).unwrap()
+    let output = yakt_command(directory, &words).output().unwrap();
+    String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
 
 fn registration(cluster: &str) -> BrokerRegistrationRequest {
@@ -168,14 +174,13 @@ fn refused_registration_and_blocked_moves_end_with_their_remedies() {
     assert!(!node.http_get("/v1/health").contains("refused_brokers"));
 }
 
-#[test]
-fn raised_segment_bytes_no_longer_block_the_upgrade() {
-    let root = temp_directory();
+/// Returns the lines of the node's file.
+fn format_for_kafka_3_9(root: &Path) -> String {
     let lines = format!(
         "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{0}\ncontroller.quorum.bootstrap.servers={0}\nlog.dirs=data\n",
         free_address()
     );
-    fs::write(root.path().join("first.properties"), &lines).unwrap();
+    fs::write(root.join("first.properties"), &lines).unwrap();
     let format = [
         "format",
         "-c",
@@ -186,7 +191,14 @@ fn raised_segment_bytes_no_longer_block_the_upgrade() {
         "--release-version",
         "3.9",
     ];
-    successful_stdout(yakt_command(root.path(), &format).output().unwrap());
+    successful_stdout(yakt_command(root, &format).output().unwrap());
+    lines
+}
+
+#[test]
+fn raised_segment_bytes_no_longer_block_the_upgrade() {
+    let root = temp_directory();
+    let lines = format_for_kafka_3_9(root.path());
     let node = start_standalone(root.path(), "info", &(lines + LONG_SESSIONS));
     let mut old_broker = registration(CLUSTER);
     old_broker
@@ -206,4 +218,89 @@ fn raised_segment_bytes_no_longer_block_the_upgrade() {
     );
     set("1048576");
     assert!(!node.http_get("/v1/health").contains("topics_block_upgrade"));
+}
+
+#[test]
+fn unreadable_policy_is_explained_and_replaced() {
+    let root = temp_directory();
+    let (lines, data) = (format_for_kafka_3_9(root.path()), root.path().join("data"));
+    // No request can store such an entry. Apache's controller or a later release can.
+    let mut records = read_beginning(&data).unwrap().records.unwrap();
+    let (name, value) = ("yakt.policy.a.partitions".into(), Some("many".into()));
+    records
+        .push(ConfigRecord { resource_type: 4, resource_name: String::new(), name, value }.into());
+    fs::write(data.join(BOOTSTRAP_FILE), bootstrap(&records, 21, 0).unwrap()).unwrap();
+    let node = start_standalone(root.path(), "info", &lines);
+    let remedy = wait_for_remedy(&node, "correct_policy", &[]);
+    let command = format!("{} {}", remedy["command"].as_str().unwrap(), node.kafka_address());
+    let output = output_of(root.path(), &command);
+    assert!(output.contains("The entry a.partitions is not enforced"), "{output}");
+    fs::write(root.path().join("rules"), "a.partitions=..2\n").unwrap();
+    output_of(root.path(), &format!("{command} --file rules --yes"));
+    wait_until_healthy(&node);
+}
+
+#[test]
+fn upgraded_voter_enforces_the_policy() {
+    let (roots, (configs, _)) = ([(); 3].map(|()| temp_directory()), three_voter_configs());
+    let start =
+        |index: usize| Node::spawn(Path::new(YAKT), roots[index].path(), "info", &configs[index]);
+    let [first, _second, third] = [0, 1, 2].map(start);
+    wait_until_healthy(&first);
+    fs::write(roots[0].path().join("rules"), "a.partitions=..2\n").unwrap();
+    let store = ["policy", first.kafka_address(), "--file", "rules", "--yes"];
+    wait_until(|| yakt_command(roots[0].path(), &store).output().unwrap().status.success());
+    third.stop();
+    // A release without policies registers without their feature.
+    let old_release = ControllerRegistrationRequest::default().with_controller_id(3);
+    wait_until(|| first.send_request(&old_release, 0).error_code == 0);
+    wait_for_remedy(&first, "upgrade_controllers", &[3]);
+    let _third = start(2);
+    wait_until_healthy(&first);
+}
+
+#[test]
+fn raised_timeouts_outlast_the_pauses_of_leaders() {
+    let (roots, (configs, _)) = ([(); 3].map(|()| temp_directory()), three_voter_configs());
+    let start = |index: usize, timeout_ms: u32| {
+        let lines = format!(
+            "{}controller.quorum.election.timeout.ms={timeout_ms}\ncontroller.quorum.fetch.timeout.ms={}\n",
+            configs[index],
+            timeout_ms.max(2_000)
+        );
+        Node::spawn(Path::new(YAKT), roots[index].path(), "info", &lines)
+    };
+    let leader_at =
+        |node: &Node| node.get_json("/v1/quorum")["leader"].as_u64().filter(|id| *id > 0);
+    // Returns whether the leader was replaced during its pause.
+    let pause_leader = |nodes: &[Node]| {
+        nodes.iter().for_each(Node::wait_until_ready);
+        let Some(id) = leader_at(&nodes[0]) else { return true };
+        let (leader, follower) = (&nodes[id as usize - 1], &nodes[id as usize % 3]);
+        leader.process.send_signal(Signal::STOP).unwrap();
+        std::thread::sleep(Duration::from_secs(2));
+        leader.process.send_signal(Signal::CONT).unwrap();
+        leader_at(follower) != Some(id)
+    };
+    let mut nodes = Vec::from([0, 1, 2].map(|index| start(index, 500)));
+    wait_until(|| {
+        pause_leader(&nodes) && nodes[0].http_get("/v1/health").contains("frequent_elections")
+    });
+    wait_for_remedy(&nodes[0], "check_controller_pauses", &[]);
+    for index in 0..3 {
+        nodes.remove(index).stop();
+        nodes.insert(index, start(index, 10_000));
+        nodes.iter().for_each(Node::wait_until_ready);
+    }
+    wait_until_healthy(&nodes[0]);
+    assert!(!pause_leader(&nodes));
+}
+
+#[track_caller]
+fn wait_until(mut condition: impl FnMut() -> bool) {
+    let started_at = Instant::now();
+    while !condition() {
+        assert!(started_at.elapsed() < Duration::from_secs(180), "the condition stays false");
+        std::thread::sleep(Duration::from_millis(100));
+    }
 }

@@ -17,6 +17,8 @@ A mark without a block of its own does something that the page describes in word
     <!-- then: c1 c2: COMMAND -->       runs a command of the shell on each host, again until it succeeds
     <!-- run printed: c1: WORD -->      runs the command that begins with WORD in the output of the host's first server
     <!-- start printed: c1: WORD -->    the same for a server
+    <!-- remedy: b1: ACTION FILE=f -->  waits until the status at c1 advises the action, and runs its printed command, if it has
+                                        one. NAME=VALUE fills a placeholder, and other words are appended
     <!-- stop: c1 -->                   stops the servers and the services of the host, the last one first
     <!-- steps of: PAGE.md#SECTION -->  runs the numbered steps of a linked procedure, with the marks inside them
     <!-- write records: b1 orders -->   writes numbered records with acks=all; it creates a topic that does not exist
@@ -44,7 +46,7 @@ RUN = ("run", "run in turn", "run together")
 PRINTED = ("run printed", "start printed")
 RECORDS = ("write records", "count records")
 NOT_RUN_HERE = ("not run", "run by", "example")
-WITHOUT_BLOCK = ("then", "stop", "steps of", "continues", "continued from here", *PRINTED, *RECORDS)
+WITHOUT_BLOCK = ("then", "remedy", "stop", "steps of", "continues", "continued from here", *PRINTED, *RECORDS)
 KINDS = (*RUN, "start", "file", "append", *NOT_RUN_HERE, *WITHOUT_BLOCK)
 MARK = re.compile(rf"^\s*<!-- ({'|'.join(KINDS)})(?:: (.*))? -->$")
 HOST = re.compile(r"[a-z]+[0-9]+")
@@ -161,7 +163,7 @@ def dedented(lines: list[str]) -> list[str]:
 def block(page: Path, line: int, kind: str, rest: str, text: list[str]) -> Block:
     if kind in (*NOT_RUN_HERE, "steps of", "continues"):
         return Block(page, line, kind, [], rest, text)
-    if kind in ("then", *PRINTED):
+    if kind in ("then", "remedy", *PRINTED):
         names, _, command = rest.partition(": ")
         return Block(page, line, kind, names.split(), command, text)
     words = rest.split()

@@ -14,6 +14,7 @@ from hosts import Host, Network, repeat_until_success, wait_until
 from programs import RECORDS, install_programs
 
 from harness.process import Process
+from harness.remedies import find_remedy, printed_command
 
 RECORDS_PER_WRITE = 300
 NEEDS_JAVA = re.compile(r"kafka-[a-z-]+\.sh|systemctl .*kafka")
@@ -119,6 +120,8 @@ class Examples:
         elif block.kind == "then":
             for host in hosts:
                 repeat_until_success(host, block.argument)
+        elif block.kind == "remedy":
+            self.run_remedy(block, hosts[0])
         elif block.kind in blocks.RECORDS:
             self.check_records(block, hosts[0])
         elif block.kind in blocks.PRINTED:
@@ -164,6 +167,20 @@ class Examples:
         if done.returncode:
             raise SystemExit(done.stdout)
         self.passed += 1
+
+    def run_remedy(self, block: blocks.Block, host: Host) -> None:
+        action, *words = block.argument.split()
+        remedy: dict[str, object] = {}
+
+        def is_advised() -> bool:
+            remedy.update(find_remedy(host.shell("yakt status c1:9093 --json 2>/dev/null").stdout, action) or {})
+            return bool(remedy)
+
+        wait_until(f"the status advises {action}", is_advised)
+        if remedy["command"] or words:
+            command = printed_command(remedy, **dict(it.split("=", 1) for it in words if "=" in it))
+            command = " ".join([command, *(it for it in words if "=" not in it)])
+            self.compare(block, blocks.Command(command, [ELLIPSIS]), host.shell(command))
 
     def run_printed(self, block: blocks.Block, host: Host) -> None:
         """Runs a command exactly as the first server of the host has printed it."""

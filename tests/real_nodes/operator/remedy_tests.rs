@@ -10,8 +10,8 @@ use crate::rules::health::RemedyAction::{self, *};
 enum RemedyTest {
     /// It repairs something in one of the plans below.
     Simulated,
-    /// This file performs it with real processes, at this text. The pages of the manual run in `scripts/suites/manual`.
-    RealProcesses(&'static str, &'static str),
+    /// This file waits until real processes advise it, and performs it with the printed command.
+    RealProcesses(&'static str),
     /// It has no command and no step: the operator waits, reads, or turns to another remedy.
     ChangesNothing,
 }
@@ -19,8 +19,6 @@ enum RemedyTest {
 /// A new action does not compile without its test.
 fn test_of(action: RemedyAction) -> RemedyTest {
     use RemedyTest::*;
-    let in_rust = |name| RealProcesses("tests/it/remedies.rs", name);
-    let with_stock_brokers = |name| RealProcesses("tests/double_faults/sick_brokers.py", name);
     match action {
         AskAgain | WaitForControllers | ReadControllerLogs | CompareControllers
         | WaitForBrokers | RepairCause => ChangesNothing,
@@ -42,46 +40,46 @@ fn test_of(action: RemedyAction) -> RemedyTest {
         | WaitForReplicas
         | EndDemotion
         | ReplaceBroker => Simulated,
-        CorrectControllerLogin => in_rust("\"correct_controller_login\""),
-        CorrectControllerIdentity => in_rust("\"correct_controller_identity\""),
-        CorrectBrokerLogin => in_rust("\"correct_broker_login\""),
-        CorrectRegistration => in_rust("\"correct_registration\""),
-        RaiseSegmentBytes => in_rust("\"raise_segment_bytes\""),
-        ShowMoves => in_rust("\"show_moves\""),
-        StopOldControllers => RealProcesses("tests/it/recover.rs", "old_controller.stop()"),
-        CorrectAdvertisedAddress => {
-            RealProcesses("tests/it/health_evidence.rs", "until_the_address_is_corrected")
+        CorrectControllerLogin
+        | CorrectControllerIdentity
+        | CorrectBrokerLogin
+        | CorrectRegistration
+        | RaiseSegmentBytes
+        | ShowMoves
+        | CheckControllerPauses
+        | UpgradeControllers
+        | CorrectPolicy => RealProcesses("tests/it/remedies.rs"),
+        StopOldControllers => RealProcesses("tests/it/recover.rs"),
+        CorrectAdvertisedAddress | AllowInternalTopic => {
+            RealProcesses("tests/it/health_evidence.rs")
         }
-        AllowInternalTopic => {
-            RealProcesses("tests/it/health_evidence.rs", "is_a_problem_until_it_exists")
+        DemoteBroker
+        | CheckBrokerHosts
+        | CheckBrokerListeners
+        | RestartBrokers
+        | StopFlappingBroker
+        | StopBroker
+        | CheckRack
+        | FormatBroker
+        | CorrectBrokersControllers
+        | CorrectSetting => RealProcesses("tests/double_faults/sick_brokers.py"),
+        ElectNamedBroker => RealProcesses("tests/double_faults/table_stories.py"),
+        CheckLogDirs | ShowElection | ElectLeaders | ReplaceBrokerDisk | InformTopicOwners => {
+            RealProcesses("docs/lost-broker.md")
         }
-        DemoteBroker | CheckBrokerHosts => with_stock_brokers("def hanging_disk"),
-        CheckBrokerListeners => with_stock_brokers("def silent_listener"),
-        RestartBrokers => with_stock_brokers("def stale_metadata"),
-        StopFlappingBroker | StopBroker => with_stock_brokers("def flapping"),
-        CheckRack => with_stock_brokers("def rack_down"),
-        FormatBroker => with_stock_brokers("def other_cluster_id"),
-        CorrectBrokersControllers => with_stock_brokers("def other_clusters_broker"),
-        CorrectSetting => with_stock_brokers("def overridden_setting"),
-        CheckLogDirs => RealProcesses("docs/lost-broker.md", "mv /var/lib/failed /var/lib/kafka2"),
-        ElectNamedBroker => RealProcesses("tests/double_faults/table_stories.py", "--broker"),
-        CheckControllerPauses => {
-            RealProcesses("docs/operate.md", "$ echo controller.quorum.election.timeout.ms")
-        }
-        FreeDiskSpace => RealProcesses("docs/lost-controller.md", "rm /var/lib/yakt/other"),
-        ReplaceCertificate => {
-            RealProcesses("docs/authentication.md", "$ sh certificates.sh yakt c1")
-        }
-        UpgradeControllers => RealProcesses("docs/upgrade.md", "## Upgrade the controllers"),
-        FinishMigration => RealProcesses("docs/migrate.md", "$ yakt hand-back"),
-        ShowElection => RealProcesses("docs/lost-broker.md", "$ yakt elect c1:9093\n"),
-        ElectLeaders => RealProcesses("docs/lost-broker.md", "$ yakt elect c1:9093 --yes"),
-        ReplaceBrokerDisk => RealProcesses("docs/lost-broker.md", "grep failed_log_dirs"),
-        AdmitDivergedBroker => RealProcesses("docs/recover.md", "yakt let-go -c"),
-        GrantClusterAction => RealProcesses("docs/security.md", "eval \"$PRINTED\""),
-        InformTopicOwners => RealProcesses("docs/history.md", "$ yakt tail"),
-        CorrectPolicy => RealProcesses("docs/policy.md", "--file"),
+        FreeDiskSpace => RealProcesses("docs/lost-controller.md"),
+        ReplaceCertificate => RealProcesses("docs/authentication.md"),
+        FinishMigration => RealProcesses("docs/migrate.md"),
+        AdmitDivergedBroker => RealProcesses("docs/recover.md"),
+        GrantClusterAction => RealProcesses("docs/security.md"),
     }
+}
+
+/// Whether this file has a call or a mark that fails unless the status advises this action.
+fn awaits_remedy(file: &str, action: RemedyAction) -> bool {
+    let text = std::fs::read_to_string(format!("{}/{file}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let pattern = format!(r#"(_remedy\([^()"]*"|<!-- remedy: \w+: ){}[" ]"#, action.name());
+    regex::Regex::new(&pattern).unwrap().is_match(&text)
 }
 
 fn plan(broker_count: usize, steps: Vec<Step>, outages: &[&[OutageCause]]) -> Plan {
@@ -122,10 +120,7 @@ fn each_remedy_is_performed_by_a_test() {
     }
     let is_untested = |action: &&RemedyAction| match test_of(**action) {
         RemedyTest::Simulated => !timelines.contains(&format!("has performed {}:", action.name())),
-        RemedyTest::RealProcesses(file, text) => {
-            !std::fs::read_to_string(format!("{}/{file}", env!("CARGO_MANIFEST_DIR")))
-                .is_ok_and(|it| it.contains(text))
-        }
+        RemedyTest::RealProcesses(file) => !awaits_remedy(file, **action),
         RemedyTest::ChangesNothing => false,
     };
     let untested: Vec<_> = RemedyAction::ALL.iter().filter(is_untested).collect();
