@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use futures::future::OptionFuture;
 use kafka_protocol::messages::fetch_response::SnapshotId;
 use kafka_protocol::messages::fetch_snapshot_request::{
     PartitionSnapshot, SnapshotId as WantedId, TopicSnapshot,
@@ -10,6 +11,7 @@ use kafka_protocol::messages::fetch_snapshot_request::{
 use kafka_protocol::messages::{BrokerId, FetchSnapshotRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use testkit::client::check_error_code;
+use tokio::time::sleep;
 
 use crate::observer::{Observer, next_batch};
 
@@ -37,22 +39,25 @@ impl Transfer {
     }
 }
 
-/// Reads until the end of the log, with answers of at most so many bytes.
+/// Reads until the end of the log, with answers of at most so many bytes. A `round_trip` is a pause before each request.
 pub(crate) async fn fetch_whole_log(
     address: &str,
     cluster_id: &str,
     bytes_max: i32,
+    round_trip: Option<Duration>,
 ) -> Result<CatchUpStats> {
     let mut observer = Observer::connect(address, cluster_id, REPLICA, bytes_max).await?;
     let mut stats = CatchUpStats::default();
     let mut start = Instant::now();
     loop {
+        OptionFuture::from(round_trip.map(sleep)).await;
         observer.send_fetch().await?;
         let mut partition = observer.receive_response().await?;
         if partition.snapshot_id.epoch >= 0 {
             let id = std::mem::take(&mut partition.snapshot_id);
             start = Instant::now();
-            stats.snapshot_transfer.size_bytes = download_snapshot(&mut observer, &id).await?;
+            stats.snapshot_transfer.size_bytes =
+                download_snapshot(&mut observer, &id, round_trip).await?;
             stats.snapshot_transfer.duration = start.elapsed();
             (observer.fetch_offset, observer.last_epoch) = (id.end_offset, id.epoch);
             start = Instant::now();
@@ -73,7 +78,11 @@ pub(crate) async fn fetch_whole_log(
 }
 
 /// Reads a whole snapshot; gives its size.
-async fn download_snapshot(observer: &mut Observer, id: &SnapshotId) -> Result<usize> {
+async fn download_snapshot(
+    observer: &mut Observer,
+    id: &SnapshotId,
+    round_trip: Option<Duration>,
+) -> Result<usize> {
     let mut position = 0;
     loop {
         let snapshot_id = WantedId::default().with_end_offset(id.end_offset).with_epoch(id.epoch);
@@ -89,6 +98,7 @@ async fn download_snapshot(observer: &mut Observer, id: &SnapshotId) -> Result<u
             .with_replica_id(BrokerId(REPLICA))
             .with_max_bytes(observer.bytes_max)
             .with_topics(vec![topic]);
+        OptionFuture::from(round_trip.map(sleep)).await;
         let response = observer.client.call_api(&request).await?;
         check_error_code(response.error_code)?;
         let topic = response.topics.into_iter().next();

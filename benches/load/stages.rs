@@ -1,7 +1,9 @@
 //! Defines the stages that run against each subject. A stage that fails for a subject records a note as its result.
 
 mod backup;
+mod broker_cost;
 mod broker_crash;
+mod change_streams;
 mod failover;
 mod fencing;
 mod fleet;
@@ -21,6 +23,7 @@ mod propagate;
 mod restart;
 pub(crate) mod scale;
 mod migration;
+mod stock_broker;
 mod topics;
 
 use std::panic::AssertUnwindSafe;
@@ -80,6 +83,8 @@ pub(crate) enum Stage {
     Failover,
     /// A stock broker is killed while a producer writes to it
     BrokerCrash,
+    /// What streams of changes cost a stock broker; Apache's controller has its default linger
+    BrokerCost,
     /// Three controllers with the timeouts of a LAN: steady load, then elections by timeout
     Lan,
     /// Backup of a million partitions beside a load, and their restore
@@ -129,6 +134,7 @@ impl Stage {
                     | Self::Fencing
                     | Self::Failover
                     | Self::BrokerCrash
+                    | Self::BrokerCost
                     | Self::Observe
                     | Self::Fleet
             )
@@ -218,6 +224,9 @@ async fn measure_stage(
         Stage::Hostile => hostile::measure_hostile_clients(subject, env, workload, results).await,
         Stage::Failover => failover::measure_failover(subject, env, workload, results).await,
         Stage::BrokerCrash => broker_crash::measure_broker_crash(subject, env, results).await,
+        Stage::BrokerCost => {
+            broker_cost::measure_broker_cost(subject, env, workload, results).await
+        }
         Stage::Lan => failover::measure_lan_failover(env, workload, results).await,
         Stage::Backup => backup::measure_backup(env, workload, results).await,
         Stage::Switch => migration::measure_migration(env, results).await,

@@ -10,8 +10,8 @@ use kafka_protocol::messages::{BrokerId, CreateTopicsRequest, MetadataRequest, T
 use kafka_protocol::protocol::StrBytes;
 use testkit::client::{Client, check_error_code};
 use testkit::cluster::{self, Cluster, Environment, Subject};
-use testkit::ports;
 
+use super::stock_broker::{start_broker, wait_for_brokers};
 use crate::background_command::BackgroundCommand;
 use crate::results::Results;
 
@@ -44,9 +44,9 @@ pub(super) async fn measure_broker_crash(
     let work_dir = tempfile::tempdir_in(env.work_dir())?;
     let work_dir = work_dir.path();
     cluster::configure_logging(work_dir)?;
-    let (leader, _) = start_broker(env, &cluster, work_dir, LEADER)?;
-    let (_follower, address) = start_broker(env, &cluster, work_dir, FOLLOWER)?;
-    let mut follower = wait_for_both_brokers(&address).await;
+    let (leader, _) = start_broker(env, &cluster, work_dir, LEADER, "")?;
+    let (_follower, address) = start_broker(env, &cluster, work_dir, FOLLOWER, "")?;
+    let mut follower = wait_for_brokers(&address, 2).await;
     let response = cluster.connect().await?.call_api(&create_topic_request()).await?;
     response.topics.iter().try_for_each(|topic| check_error_code(topic.error_code))?;
 
@@ -68,48 +68,6 @@ pub(super) async fn measure_broker_crash(
         times[acks_before_crash.saturating_sub(1)..].windows(2).map(|pair| pair[1] - pair[0]);
     results.record(subject, "crash.producer", gaps.max().context("no record")? as f64 / 1e3);
     Ok(())
-}
-
-/// Formats and starts a broker. Returns it with its address.
-fn start_broker(
-    env: &Environment,
-    cluster: &Cluster<'_>,
-    work_dir: &Path,
-    id: BrokerId,
-) -> Result<(BackgroundCommand, String)> {
-    let (id, address) = (id.0, ports::free_address());
-    let properties = work_dir.join(format!("{id}.properties"));
-    let text = format!(
-        "process.roles=broker\n\
-         node.id={id}\n\
-         controller.quorum.bootstrap.servers={}\n\
-         controller.listener.names=CONTROLLER\n\
-         listeners=PLAINTEXT://{address}\n\
-         log.dirs={}\n",
-        cluster.nodes[0].address,
-        work_dir.join(id.to_string()).display(),
-    );
-    std::fs::write(&properties, text)?;
-    let mut format = env.java_command(work_dir, "kafka.tools.StorageTool", &["-Xmx256m"]);
-    cluster::command_output(format.args(["format", "-t", &cluster.id, "-c"]).arg(&properties))?;
-    let mut broker = env.java_command(work_dir, "kafka.Kafka", cluster::JVM);
-    Ok((
-        BackgroundCommand::start(broker.arg(properties), &work_dir.join(format!("{id}.log")))?,
-        address,
-    ))
-}
-
-/// A connection to the broker at this address, as soon as it lists both brokers.
-async fn wait_for_both_brokers(address: &str) -> Client {
-    loop {
-        if let Ok(mut client) = Client::connect(address).await
-            && let Ok(metadata) = client.call_api(&all_topics_request()).await
-            && metadata.brokers.len() == 2
-        {
-            return client;
-        }
-        tokio::time::sleep(POLL_INTERVAL * 20).await;
-    }
 }
 
 fn create_topic_request() -> CreateTopicsRequest {

@@ -30,6 +30,8 @@ pub(super) const CREATE_TIMEOUT: Duration = Duration::from_secs(480);
 const SETTLE_DELAY: Duration = Duration::from_secs(3);
 /// Answers of this size are asked for, too: the network's share is smaller then.
 const BIG_BYTES: i32 = 8 * MAX_BYTES;
+/// That of a distant broker.
+const ROUND_TRIP: Duration = Duration::from_millis(50);
 
 /// For those who only want them filled: a machine that is busy with it keeps heartbeats waiting.
 pub(super) const LONG_SESSION_TIMEOUT: &str = "broker.session.timeout.ms=60000\n";
@@ -37,7 +39,7 @@ pub(super) const LONG_SESSION_TIMEOUT: &str = "broker.session.timeout.ms=60000\n
 /// The numbers of partitions, with their names in the keys of figures.
 pub(crate) const SIZES: [(usize, &str); 5] =
     [(10_000, "10k"), (100_000, "100k"), (1_000_000, "1m"), (2_000_000, "2m"), (10_000_000, "10m")];
-/// The size of the main figures, and the only one for Apache's controller.
+/// The size of the main figures. Apache's controller has only this one and the next.
 const MAIN_PARTITIONS: usize = 1_000_000;
 /// At this size a new observer reads the log; at the main size, a snapshot.
 const LOG_PARTITIONS: usize = 100_000;
@@ -53,7 +55,7 @@ pub(super) async fn measure_scaling(
         let runs = match subject {
             Subject::Yakt if partitions == main_partitions => workload.run_count,
             Subject::Yakt if partitions <= workload.partitions_max => workload.minor_run_count,
-            _ => u32::from(partitions == main_partitions),
+            _ => u32::from([LOG_PARTITIONS, main_partitions].contains(&partitions)),
         };
         for _ in 0..runs {
             measure_cluster_size(partitions, size, subject, env, workload, results).await?;
@@ -111,8 +113,11 @@ async fn measure_catch_up(
         MAIN_PARTITIONS => "snapshot",
         _ => return Ok(()),
     };
-    for (suffix, bytes_max) in [("", MAX_BYTES), (".big", BIG_BYTES)] {
-        let stats = fetch_whole_log(&cluster.nodes[0].address, &cluster.id, bytes_max).await?;
+    let readers =
+        [("", MAX_BYTES, None), (".big", BIG_BYTES, None), (".far", BIG_BYTES, Some(ROUND_TRIP))];
+    for (suffix, bytes_max, round_trip) in readers.repeat(3) {
+        let stats =
+            fetch_whole_log(&cluster.nodes[0].address, &cluster.id, bytes_max, round_trip).await?;
         let transfer =
             if partitions == LOG_PARTITIONS { stats.log_transfer } else { stats.snapshot_transfer };
         results.record(subject, &format!("catch_up.{source}{suffix}"), transfer.mb_per_second());

@@ -111,7 +111,7 @@ async fn measure_read(
         Read::Watch => Watcher::connect(&node.http_address).await.map(|_| None),
         Read::Kafka(frame) => kafka_reader.send(frame).await.map(Some),
         Read::CatchUp => {
-            let stats = fetch_whole_log(&node.address, &node.cluster.id, MAX_BYTES).await?;
+            let stats = fetch_whole_log(&node.address, &node.cluster.id, MAX_BYTES, None).await?;
             Ok(Some(stats.snapshot_transfer.size_bytes + stats.log_transfer.size_bytes))
         }
         Read::Command(arguments) => {
