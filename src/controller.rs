@@ -35,6 +35,7 @@ pub mod large_reads;
 pub mod cluster_health_monitor;
 pub mod move_service;
 pub mod forwarded_request_codec;
+mod append_linger;
 mod batch_accumulator;
 mod event_loop_metrics;
 mod operator_log;

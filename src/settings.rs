@@ -279,11 +279,23 @@ const LOG_COMPARISON_WAIT_KEY: &str = "yakt.log.comparison.wait.ms";
 /// Its default is the time limit of an unclean recovery in KIP-966.
 const LOG_COMPARISON_WAIT_MS: i64 = 300_000;
 
+const APPEND_LINGER_KEY: &str = "controller.quorum.append.linger.ms";
+/// Kafka counts its 25 ms from the first request, and YAKt from the last batch. At 100 requests a second that is 10 ms earlier.
+const APPEND_LINGER_MS: i64 = 35;
+
 impl Settings {
     /// `yakt.log.comparison.wait.ms`; `None` if the wait has no limit.
     pub(crate) fn log_comparison_wait_ms(&self) -> Option<i64> {
         let given = self.given.get(LOG_COMPARISON_WAIT_KEY).and_then(|it| it.trim().parse().ok());
         Some(given.unwrap_or(LOG_COMPARISON_WAIT_MS)).filter(|ms| *ms >= 0)
+    }
+
+    /// `controller.quorum.append.linger.ms`.
+    pub(crate) fn append_linger_ms(&self) -> i64 {
+        self.given
+            .get(APPEND_LINGER_KEY)
+            .and_then(|it| it.trim().parse().ok())
+            .unwrap_or(APPEND_LINGER_MS)
     }
 
     /// `yakt.log.comparison.enable`: whether elections consider lost directories and compare logs. If not, they are Kafka's.

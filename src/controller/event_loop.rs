@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 
+use super::append_linger::AppendLinger;
 use super::voter_change_origins::VoterChangeOrigins;
 use crate::controller::event_loop_metrics::ControllerMetrics;
 use crate::controller::mailbox::{
@@ -25,7 +26,7 @@ use crate::rules::configs::broker_values::ReportedFiles;
 use crate::rules::mutation_quota::QuotaBuckets;
 use crate::rules::replica_logs::ReplicaLogs;
 use crate::rules::{BrokerFetch, DisconnectedBroker};
-use crate::time_and_random::Clock;
+use crate::time_and_random::{Clock, Ticks};
 
 /// Most requests taken from a mailbox at a time, before quorum events are polled again.
 const REQUESTS_PER_POLL_MAX: usize = 64;
@@ -40,6 +41,7 @@ pub struct ControllerLoop {
     quorum_events: mpsc::UnboundedReceiver<QuorumEvent>,
     client_requests: mpsc::Receiver<QueuedRequest>,
     broker_requests: mpsc::Receiver<QueuedRequest>,
+    linger: AppendLinger,
     heartbeats: Arc<Mutex<Vec<SeenHeartbeat>>>,
     broker_disconnects: mpsc::Receiver<DisconnectedBroker>,
     broker_fetches: mpsc::Receiver<BrokerFetch>,
@@ -83,6 +85,7 @@ impl ControllerLoop {
         let loop_metrics = ControllerMetrics::new(Arc::default(), Arc::clone(&clock));
         (
             Self {
+                linger: AppendLinger::new(controller.settings().append_linger_ms()),
                 controller,
                 clock,
                 is_clock_reliable: Box::new(|| false),
@@ -153,7 +156,13 @@ impl ControllerLoop {
         let mut from_clients = Vec::new();
         let mut fetches = Vec::new();
         loop {
-            let timer = self.wait_for_deadline();
+            let deadline = if self.controller.busy() {
+                Some(self.clock.ticks())
+            } else {
+                self.controller.wake_at()
+            };
+            let (timer, linger_timer) =
+                (self.wait_until(deadline), self.wait_until(self.linger.deadline()));
             let takes_requests = self.controller.takes_requests();
             tokio::select! {
                 biased;
@@ -172,6 +181,7 @@ impl ControllerLoop {
                     self.process_heartbeats();
                     self.process_requests(std::mem::take(&mut from_brokers));
                 }
+                () = linger_timer, if takes_requests => self.process_requests(Vec::new()),
                 Ok(()) = self.replica_logs.changed() => {
                     let logs = Arc::clone(&self.replica_logs.borrow_and_update());
                     self.controller.set_replica_logs(logs, self.clock.ticks());
@@ -195,15 +205,11 @@ impl ControllerLoop {
         }
     }
 
-    /// Waits until the next deadline of `QuorumController`; forever if there is none.
-    fn wait_for_deadline(&self) -> impl Future<Output = ()> + use<> {
-        let now = self.clock.ticks();
-        let wait = match (self.controller.busy(), self.controller.wake_at()) {
-            (true, _) => Some(Duration::ZERO),
-            (false, deadline) => deadline.map(|deadline| {
-                Duration::from_micros(deadline.0.saturating_sub(now.0).max(0) as u64)
-            }),
-        };
+    /// Waits forever without a deadline.
+    fn wait_until(&self, deadline: Option<Ticks>) -> impl Future<Output = ()> + use<> {
+        let wait = deadline.map(|deadline| {
+            Duration::from_micros(deadline.0.saturating_sub(self.clock.ticks().0).max(0) as u64)
+        });
         async move {
             match wait {
                 Some(wait) if wait.is_zero() => {}
@@ -251,7 +257,12 @@ impl ControllerLoop {
         }));
     }
 
-    fn process_requests(&mut self, mut requests: Vec<QueuedRequest>) {
+    fn process_requests(&mut self, arrived_requests: Vec<QueuedRequest>) {
+        let now = self.clock.ticks();
+        let mut requests = self.linger.admit(arrived_requests, now);
+        if requests.is_empty() {
+            return;
+        }
         self.step_broker_logs(&requests);
         if let Some(files) = &self.broker_files {
             self.controller.set_broker_files(files.borrow().clone());
@@ -259,7 +270,10 @@ impl ControllerLoop {
         requests.iter_mut().for_each(|queued_request| {
             self.loop_metrics.record_dequeue(queued_request, self.controller.ahead())
         });
+        let end_offset = |it: &QuorumController| it.ahead().map_or(0, |image| image.end_offset());
+        let first_offset = end_offset(&self.controller);
         self.step(ControllerEvent::Requests(requests));
+        self.linger.note_records(end_offset(&self.controller) - first_offset, now);
     }
 
     fn step(&mut self, event: ControllerEvent) {

@@ -205,6 +205,10 @@ impl QuorumController {
         self.node.replica_logs = Some(logs);
     }
 
+    pub(super) fn settings(&self) -> &Settings {
+        &self.node.settings
+    }
+
     pub(super) fn node_id(&self) -> BrokerId {
         self.node.settings.node_id
     }

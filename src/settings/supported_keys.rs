@@ -223,6 +223,8 @@ pub static TABLE: &[SupportedKey] = &[
     }, "time without a heartbeat of the leader before an election begins; round trips and slow syncs are added to it"),
     SupportedKey::number_key("controller.quorum.fetch.timeout.ms", 1..=INT_MAX, |settings, value| settings.controller_quorum_fetch_timeout_ms = value,
         "a leader resigns if no majority has answered for 1.5 times this long"),
+    SupportedKey::number_key("controller.quorum.append.linger.ms", 0..=INT_MAX, |_, _| {},
+        "a lasting stream of requests is committed once in this time, at most 250 ms, which saves CPU time on brokers; 0: never wait"),
     SupportedKey::number_key("controller.quorum.request.timeout.ms", 1..=INT_MAX, |settings, value| settings.controller_quorum_request_timeout_ms = value,
         "how long adding or removing a voter may take"),
     SupportedKey::flag_key("controller.quorum.auto.join.enable", |settings, value| settings.controller_quorum_auto_join_enable = value,

@@ -48,6 +48,7 @@ TEXTS = {
     "yakt.log.format": "text",
     "yakt.http.writes": "",
     "yakt.log.comparison.enable": "true",
+    "controller.quorum.append.linger.ms": "35",
     "yakt.log.comparison.wait.ms": "300000",
     "remote.log.storage.system.enable": "false",
 }

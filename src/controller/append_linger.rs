@@ -1,0 +1,155 @@
+//! Collects a lasting stream of requests into fewer batches, because every broker builds a new metadata image for each response
+//! to its Fetch.
+//!
+//! Requests wait before they are decided, as if their network were slower. So a broker still gets a change when the client gets
+//! its response, and nothing that the controller does on its own waits.
+//!
+//! Kafka's linger delays every write, which limits a client that waits for each response to some 35 writes a second. Here the
+//! rate of a stream is measured without a linger, and requests are collected only while the stream keeps that rate. The first
+//! request of an API after a pause is no part of a stream, and ends the wait for all.
+
+use std::collections::BTreeMap;
+
+use super::ChangeSource;
+use super::quorum_controller::QueuedRequest;
+use crate::ids::ApiKey;
+use crate::time_and_random::Ticks;
+
+/// The rate of a stream is measured for this long. It is also the longest linger.
+const WINDOW_MS: i64 = 250;
+/// A shorter stream is not collected.
+const STREAM_AGE_MS_MIN: i64 = 2_000;
+/// The rate is measured again after this time, because a client that waits for each response may have joined.
+const COLLECTION_MS_MAX: i64 = 30_000;
+/// A collected stream must keep this share of its rate.
+const RATE_PERCENT_MIN: i64 = 75;
+/// The longest gap that a stream can make up for with earlier records.
+const CREDIT_MS_MAX: i64 = 300;
+/// The longest pause after collections that have slowed their stream.
+const BACKOFF_MS_MAX: i64 = 16_000;
+/// So many requests fill a batch.
+const WAITING_MAX: usize = 256;
+
+/// The waiting requests, in the order of their arrival.
+pub(super) struct AppendLinger {
+    stream: WriteStream,
+    waiting_requests: Vec<QueuedRequest>,
+    /// By the key of the API.
+    last_arrivals: BTreeMap<i16, Ticks>,
+}
+
+impl AppendLinger {
+    pub(super) fn new(linger_ms: i64) -> Self {
+        let stream = WriteStream { linger_ms: linger_ms.min(WINDOW_MS), ..WriteStream::default() };
+        Self { stream, waiting_requests: Vec::new(), last_arrivals: BTreeMap::new() }
+    }
+
+    /// Adds the requests that have arrived, and returns those to decide now.
+    pub(super) fn admit(
+        &mut self,
+        mut requests: Vec<QueuedRequest>,
+        now: Ticks,
+    ) -> Vec<QueuedRequest> {
+        let may_wait = self.stream.next_batch_at().is_some_and(|time| now < time);
+        // Heartbeats pass the other requests, or a large cluster would never collect any.
+        let is_write = |it: &QueuedRequest| it.request.heartbeat().is_none();
+        let urgent_count =
+            requests.iter().filter(|it| is_write(it) && !self.note_arrival(it, now)).count();
+        if may_wait
+            && urgent_count == 0
+            && self.waiting_requests.len() + requests.len() < WAITING_MAX
+        {
+            self.waiting_requests.extend(requests.extract_if(.., |it| is_write(it)));
+        } else {
+            requests.splice(..0, self.waiting_requests.drain(..));
+        }
+        requests
+    }
+
+    /// When [`Self::admit`] returns the waiting requests; `None` without any.
+    pub(super) fn deadline(&self) -> Option<Ticks> {
+        let oldest_request = self.waiting_requests.first()?;
+        Some(self.stream.next_batch_at().unwrap_or(oldest_request.arrived))
+    }
+
+    /// Notes what the admitted requests have written.
+    pub(super) fn note_records(&mut self, record_count: i64, now: Ticks) {
+        // Otherwise a heartbeat has passed, which must not postpone the deadline.
+        if record_count > 0 && self.waiting_requests.is_empty() {
+            self.stream.note_batch(record_count, now);
+        }
+    }
+
+    /// Returns whether the request may wait.
+    fn note_arrival(&mut self, queued: &QueuedRequest, now: Ticks) -> bool {
+        let ChangeSource::Kafka(api) = queued.source else { return false };
+        let last_arrival = self.last_arrivals.insert(api as i16, now);
+        last_arrival.is_some_and(|time| now.ms_since(time) < WINDOW_MS)
+            && !matches!(
+                api,
+                ApiKey::ElectLeaders | ApiKey::BrokerRegistration | ApiKey::UnregisterBroker
+            )
+            && queued.request.timeout_ms().is_none_or(|ms| i64::from(ms) > 2 * WINDOW_MS)
+    }
+}
+
+/// Decides from the recent batches whether requests are collected.
+#[derive(Default)]
+struct WriteStream {
+    linger_ms: i64,
+    last_batch_at: Ticks,
+    /// The begin of the measurement, or of the collection.
+    started_at: Ticks,
+    batch_count: i64,
+    record_count: i64,
+    /// During a collection: the records a second that the stream must keep.
+    required_rate: Option<i64>,
+    /// How far the stream is ahead of that rate.
+    credit_ms: i64,
+    next_collection_at: Ticks,
+    backoff_ms: i64,
+}
+
+impl WriteStream {
+    fn next_batch_at(&self) -> Option<Ticks> {
+        self.required_rate.map(|_| self.last_batch_at.plus_ms(self.linger_ms))
+    }
+
+    fn note_batch(&mut self, record_count: i64, now: Ticks) {
+        let gap_ms = now.ms_since(std::mem::replace(&mut self.last_batch_at, now));
+        let age_ms = now.ms_since(self.started_at);
+        self.batch_count += 1;
+        self.record_count += record_count;
+        if gap_ms > STREAM_AGE_MS_MIN {
+            (self.next_collection_at, self.backoff_ms) = (now.plus_ms(STREAM_AGE_MS_MIN), 0);
+            self.restart(None);
+        } else if let Some(rate) = self.required_rate {
+            self.credit_ms =
+                (self.credit_ms + record_count * 1_000 / rate - gap_ms).min(CREDIT_MS_MAX);
+            if self.credit_ms < 0 || age_ms >= COLLECTION_MS_MAX {
+                // After a longer collection, the stream itself has changed.
+                let has_failed = age_ms < STREAM_AGE_MS_MIN;
+                self.backoff_ms = if has_failed {
+                    (4 * self.backoff_ms).clamp(WINDOW_MS, BACKOFF_MS_MAX)
+                } else {
+                    0
+                };
+                self.next_collection_at = now.plus_ms(self.backoff_ms);
+                self.restart(None);
+            }
+        } else if age_ms >= WINDOW_MS {
+            let saves_batches = self.batch_count * self.linger_ms > age_ms;
+            let rate = (self.record_count * 10 * RATE_PERCENT_MIN / age_ms).max(1);
+            self.credit_ms = self.credit_ms.max(self.linger_ms * 3 / 4);
+            self.restart((saves_batches && now >= self.next_collection_at).then_some(rate));
+        }
+    }
+
+    fn restart(&mut self, required_rate: Option<i64>) {
+        (self.started_at, self.required_rate) = (self.last_batch_at, required_rate);
+        (self.batch_count, self.record_count) = (0, 0);
+    }
+}
+
+#[cfg(test)]
+mod tests;
