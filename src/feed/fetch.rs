@@ -24,6 +24,7 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 
 use self::responses::FetchResponses;
 use super::PublishedState;
+use super::fetch_reader::large_responses::LARGE_RESPONSE_BYTES_MAX;
 use super::leader_check::{HOLD_MS, LeaderCheck, check_leader, is_new_quorum_observer};
 use super::metadata_log::EpochEnd;
 use super::snapshot_file::SnapshotId;
@@ -32,9 +33,8 @@ use crate::ids::{BrokerId, Epoch, METADATA_TOPIC_ID, Offset, Uuid};
 use crate::text_normalization;
 use crate::time_and_random::Ticks;
 
-/// Most bytes of records in one response beyond its first batch, whatever the request allows. Brokers ask for
-/// 1 MiB, older ones for 8. Responses that fit into the processor's cache are sent faster, and a thousand
-/// brokers that start together need an eighth of the memory.
+/// Most bytes of records in an ordinary response beyond its first batch. Brokers ask for 1 MiB, older ones for 8. Only a few
+/// of those get more at a time, so that a thousand brokers that start together need an eighth of the memory.
 pub const FETCH_BYTES_MAX: usize = 1024 * 1024;
 /// Longest long poll, whatever the request asks for.
 pub const WAIT_MS_MAX: i64 = 60_000;
@@ -330,7 +330,8 @@ fn decide_valid_fetch(
     let end = responses.published_state.log.end();
     let response = responses.records_response();
     if partition.fetch_offset < end {
-        let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0).min(FETCH_BYTES_MAX);
+        let bytes_max =
+            usize::try_from(request.max_bytes).unwrap_or(0).min(LARGE_RESPONSE_BYTES_MAX);
         let defers_high_watermark = stale_state_guard::may_be_starting(
             &responses.published_state.image,
             replica(request, responses.ctx.version).0,

@@ -6,9 +6,12 @@
 //! * [`DISK_READS_MAX`] blocking threads read the disk.
 //! * Large responses begin a few at a time, so that Raft's tasks do not queue behind a thousand of them.
 //!
-//! No chunk is read before it is requested. With a thousand downloads most such reads are wasted, and the allocator keeps their memory.
+//! These responses have at most 1 MiB, and none is read before it is requested. With a thousand downloads most such reads are
+//! wasted, and the allocator keeps their memory. `large_responses.rs` has two further buffers for brokers that ask for more.
 //!
 //! Controllers get their snapshots and entries another way, and need nothing of these limits.
+
+pub(super) mod large_responses;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -17,6 +20,8 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
+use self::large_responses::{DownloadSource, LARGE_RESPONSE_BYTES_MAX, LargeResponses};
+use super::fetch::FETCH_BYTES_MAX;
 use super::metadata_log::{self, MetadataLog};
 use super::snapshot_file::{BLOCK_BYTES, CHUNK_BYTES_MAX, Snapshot};
 use crate::environment::spawn_blocking;
@@ -42,6 +47,7 @@ pub(super) struct FetchReader {
     send_turns: Arc<Semaphore>,
     buffers: Arc<Mutex<BTreeMap<BufferKey, Weak<CountedBuffer>>>>,
     new_buffer: Arc<Notify>,
+    large_responses: Arc<LargeResponses>,
 }
 
 /// Consecutive whole batches.
@@ -54,8 +60,8 @@ pub(super) struct JoinedBatches {
 /// What a buffer holds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum BufferKey {
-    /// The chunk at this position of the open file with this number.
-    Chunk { file_number: u64, position: u64 },
+    /// The chunk at this position of the open file with this number, up to this size.
+    Chunk { file_number: u64, position: u64, bytes_max: usize },
     /// The batches for a request with this offset and limit.
     Batches { offset: Offset, bytes_max: usize },
 }
@@ -99,6 +105,7 @@ impl Default for FetchReader {
             send_turns: Arc::new(Semaphore::new(SEND_TURNS_MAX)),
             buffers: Arc::default(),
             new_buffer: Arc::default(),
+            large_responses: Arc::default(),
         }
     }
 }
@@ -111,9 +118,23 @@ impl FetchReader {
         position: u64,
         bytes_max: usize,
     ) -> Result<Bytes> {
+        if snapshot.bytes().saturating_sub(position).min(bytes_max as u64) > CHUNK_BYTES_MAX as u64
+        {
+            let source = SnapshotSource {
+                snapshot: Arc::clone(&snapshot),
+                bytes_max: bytes_max.min(LARGE_RESPONSE_BYTES_MAX),
+            };
+            if let Some((chunk, _)) = self.read_large(Arc::new(source), position as i64).await {
+                return Ok(chunk);
+            }
+        }
         let skipped_bytes = (position % CHUNK_BYTES_MAX as u64) as usize;
         let start = position - skipped_bytes as u64;
-        let key = BufferKey::Chunk { file_number: snapshot.file_number(), position: start };
+        let key = BufferKey::Chunk {
+            file_number: snapshot.file_number(),
+            position: start,
+            bytes_max: CHUNK_BYTES_MAX,
+        };
         let requested_part = move |buffer: SharedBuffer| {
             let mut part = Bytes::from_owner(buffer).slice(skipped_bytes..);
             part.truncate(bytes_max);
@@ -147,6 +168,13 @@ impl FetchReader {
         offset: Offset,
         bytes_max: usize,
     ) -> Result<JoinedBatches> {
+        if bytes_max > FETCH_BYTES_MAX && is_far_behind(log, offset) {
+            let source = LogSource { log: log.clone(), bytes_max };
+            if let Some((bytes, end)) = self.read_large(Arc::new(source), offset).await {
+                return Ok(JoinedBatches { bytes, next_offset: Some(end) });
+            }
+        }
+        let bytes_max = bytes_max.min(FETCH_BYTES_MAX);
         let batches = if log.is_in_memory(offset) {
             self.join_from_memory(log, offset, bytes_max)
         } else {
@@ -322,6 +350,58 @@ impl FetchReader {
         self.new_buffer.notify_waiters();
         SharedBuffer(buffer)
     }
+}
+
+struct SnapshotSource {
+    snapshot: Arc<Snapshot>,
+    bytes_max: usize,
+}
+
+impl DownloadSource for SnapshotSource {
+    fn key(&self, position: i64) -> BufferKey {
+        BufferKey::Chunk {
+            file_number: self.snapshot.file_number(),
+            position: position as u64,
+            bytes_max: self.bytes_max,
+        }
+    }
+
+    fn read(&self, position: i64) -> Result<(Bytes, i64)> {
+        let chunk = self.snapshot.read_range(position as u64, self.bytes_max)?;
+        let end = position + chunk.len() as i64;
+        Ok((chunk, end))
+    }
+
+    fn end(&self) -> i64 {
+        self.snapshot.bytes() as i64
+    }
+}
+
+struct LogSource {
+    log: MetadataLog,
+    bytes_max: usize,
+}
+
+impl DownloadSource for LogSource {
+    fn key(&self, offset: Offset) -> BufferKey {
+        BufferKey::Batches { offset, bytes_max: self.bytes_max }
+    }
+
+    fn read(&self, offset: Offset) -> Result<(Bytes, Offset)> {
+        let batches = JoinedBatches::of(&self.log.slice(offset, self.bytes_max)?);
+        Ok((batches.bytes, batches.next_offset.context("there are no batches")?))
+    }
+
+    fn end(&self) -> Offset {
+        self.log.end()
+    }
+}
+
+/// Whether an ordinary response may not reach the end of the log. Reads no disk.
+fn is_far_behind(log: &MetadataLog, offset: Offset) -> bool {
+    let ends_early =
+        |batches: Vec<Batch>| batches.last().is_some_and(|it| it.next_offset() < log.end());
+    !log.is_in_memory(offset) || log.slice(offset, FETCH_BYTES_MAX).is_ok_and(ends_early)
 }
 
 fn total_bytes(batches: &[Batch]) -> usize {

@@ -35,7 +35,7 @@ pub const RECORDS_PER_BATCH_MAX: usize = 1024;
 /// The file is synced each time this many bytes are written, because one sync at the end would stall that of
 /// the log.
 const SYNC_INTERVAL_BYTES: usize = 1024 * 1024;
-/// Most bytes of a file that are read at once, whatever a request allows, for the reason given at
+/// Most bytes of a file in an ordinary read, for the reason given at
 /// [`FETCH_BYTES_MAX`](super::fetch::FETCH_BYTES_MAX).
 pub const CHUNK_BYTES_MAX: usize = 1024 * 1024;
 /// A download requests its next chunk well within this time; until then its file counts as in use.
@@ -122,6 +122,17 @@ pub fn write(
     metadata_version: i16,
     records: impl IntoIterator<Item = Record>,
 ) -> anyhow::Result<FileChecksum> {
+    Ok(write_with_checksums(path, id, header, metadata_version, records)?.whole_file)
+}
+
+/// The same, with the checksums for [`Snapshot::set_block_checksums`].
+pub(crate) fn write_with_checksums(
+    path: &Path,
+    id: SnapshotId,
+    header: &SnapshotHeader,
+    metadata_version: i16,
+    records: impl IntoIterator<Item = Record>,
+) -> anyhow::Result<BlockChecksums> {
     let context = || format!("writing the snapshot {}", path.display());
     let file = File::create_new(path).with_context(context)?;
     let mut writer = SnapshotWriter {
@@ -130,13 +141,12 @@ pub fn write(
         header,
         metadata_version,
         next_offset: 0,
-        written_bytes: 0,
         unsynced_bytes: 0,
-        crc: 0,
+        checksums: BlockChecksums::EMPTY,
     };
     writer.write_records(records).with_context(context)?;
     writer.file.sync_all().with_context(context)?;
-    Ok(FileChecksum { bytes: writer.written_bytes, crc: writer.crc })
+    Ok(writer.checksums)
 }
 
 /// Opens a snapshot file and reads its header. The data batches follow one by one, verified. Errors name the
@@ -200,7 +210,7 @@ pub struct Snapshot {
     file_number: u64,
     /// The checksum with which the file was written, if it is known.
     written_checksum: Option<FileChecksum>,
-    /// Computed before the first read.
+    /// From the writer of the file, or else computed before the first read.
     block_checksums: OnceLock<anyhow::Result<BlockChecksums>>,
     damage: OnceLock<String>,
 }
@@ -230,6 +240,11 @@ impl Snapshot {
         Self { size_bytes: checksum.bytes, written_checksum: Some(checksum), ..self }
     }
 
+    /// Spares the first download a pass over the whole file. Each read is still verified.
+    pub(crate) fn set_block_checksums(&self, checksums: BlockChecksums) {
+        self.block_checksums.get_or_init(|| Ok(checksums));
+    }
+
     /// Tells this file from all others, also from its replacement with the same id.
     pub(super) fn file_number(&self) -> u64 {
         self.file_number
@@ -250,8 +265,13 @@ impl Snapshot {
 
     /// At most `bytes_max` bytes from `position` on, up to the end of the file. Blocks.
     pub fn read_at(&self, position: u64, bytes_max: usize) -> io::Result<Bytes> {
+        self.read_range(position, bytes_max.min(CHUNK_BYTES_MAX))
+    }
+
+    /// The same without the limit of a chunk.
+    pub(super) fn read_range(&self, position: u64, bytes_max: usize) -> io::Result<Bytes> {
         let start = position.min(self.size_bytes);
-        let end = self.size_bytes.min(start + bytes_max.min(CHUNK_BYTES_MAX) as u64);
+        let end = self.size_bytes.min(start + bytes_max as u64);
         let chunk = self.verify().and_then(|checksums| {
             checksums.read_verified(&self.file, start..end).map_err(|error| self.withdraw(&error))
         });
@@ -320,9 +340,8 @@ struct SnapshotWriter<'a> {
     header: &'a SnapshotHeader,
     metadata_version: i16,
     next_offset: Offset,
-    written_bytes: u64,
     unsynced_bytes: usize,
-    crc: u32,
+    checksums: BlockChecksums,
 }
 
 impl SnapshotWriter<'_> {
@@ -360,9 +379,8 @@ impl SnapshotWriter<'_> {
 
     fn write_batch(&mut self, batch: Batch) -> anyhow::Result<()> {
         self.file.write_all(&batch.0)?;
-        self.crc = crc32c::crc32c_append(self.crc, &batch.0);
+        self.checksums.append(&batch.0);
         self.next_offset = batch.next_offset();
-        self.written_bytes += batch.len() as u64;
         self.unsynced_bytes += batch.len();
         if self.unsynced_bytes >= SYNC_INTERVAL_BYTES {
             self.file.sync_data()?;

@@ -67,7 +67,7 @@ fn backup_succeeds_although_the_snapshot_is_damaged() {
     let config = standalone_config();
     let (node, _) = start_with_snapshot(root, &config);
     let mut damaged_names = Vec::new();
-    // The second damage comes after the file was verified.
+    // The second damage comes after the file was downloaded.
     for folder in ["first", "second"] {
         let path = files_with_extension(root, "checkpoint").into_iter().max().unwrap();
         let bytes = fs::read(&path).unwrap();
@@ -78,11 +78,9 @@ fn backup_succeeds_although_the_snapshot_is_damaged() {
         damaged_names.push(path.file_name().unwrap().to_str().unwrap().to_owned());
     }
     let log = node.stop();
-    assert!(log.contains(&format!("{} is damaged: it has a wrong", damaged_names[0])), "{log}");
-    assert!(
-        log.contains(&format!("{} is damaged: the block at byte 0", damaged_names[1])),
-        "{log}"
-    );
+    for name in damaged_names {
+        assert!(log.contains(&format!("{name} is damaged: the block at byte 0")), "{log}");
+    }
     let log = start_node(root, &config).stop();
     assert!(!log.contains("damaged"), "{log}");
 }

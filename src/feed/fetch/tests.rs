@@ -496,8 +496,9 @@ fn fetch_size_is_bounded() {
         params(-1),
         "records from 4 up to 0 bytes, error 0 hw 24 leader 3000@5",
     );
-    let capped_text =
-        format!("records from 4 up to {FETCH_BYTES_MAX} bytes, error 0 hw 24 leader 3000@5");
+    let capped_text = format!(
+        "records from 4 up to {LARGE_RESPONSE_BYTES_MAX} bytes, error 0 hw 24 leader 3000@5"
+    );
     assert_decision(&leader_state(), params(i32::MAX), &capped_text);
 }
 

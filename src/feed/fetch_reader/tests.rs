@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures::FutureExt;
 use futures::future::join_all;
 
+use super::large_responses::{LARGE_BUFFERS_MAX, PAUSE, TRANSFER_TIME_MAX};
 use super::*;
 use crate::feed::metadata_log::tests::{Store, test_batch};
 use crate::feed::snapshot_file::SnapshotId;
@@ -37,7 +38,7 @@ fn logs_of(count: usize, records: usize) -> (Vec<Batch>, MetadataLog, MetadataLo
 async fn readers_of_one_chunk_share_its_buffer() {
     let (snapshot, content) = snapshot_of(2);
     let reader = FetchReader::default();
-    let read = || reader.read_chunk(Arc::clone(&snapshot), 0, 8 * MIB).map(Result::unwrap);
+    let read = || reader.read_chunk(Arc::clone(&snapshot), 0, MIB).map(Result::unwrap);
     let chunks = join_all((0..1_000).map(|_| read())).await;
     assert!(chunks.iter().all(|chunk| *chunk == content[..MIB]));
     let buffers: BTreeSet<_> = chunks.iter().map(|chunk| chunk.as_ptr()).collect();
@@ -134,4 +135,56 @@ async fn disk_reads_count_until_they_end() {
     drop(hung_disk);
     let _all_reads = reader.disk_reads.acquire_many(DISK_READS_MAX as u32).await.unwrap();
     assert_eq!(started_count.load(Ordering::Relaxed), DISK_READS_MAX);
+}
+
+#[tokio::test(start_paused = true)]
+async fn few_readers_get_large_chunks_and_an_abandoned_download_keeps_no_memory() {
+    let (snapshot, content) = snapshot_of(20);
+    let reader = FetchReader::default();
+    let read = |position: usize| {
+        reader.read_chunk(Arc::clone(&snapshot), position as u64, usize::MAX).map(Result::unwrap)
+    };
+    for (index, expected) in content[7..].chunks(8 * MIB).enumerate() {
+        assert!(read(7 + index * 8 * MIB).await == expected);
+    }
+    let chunks = join_all((0..1_000).map(|_| read(0))).await;
+    let buffers: BTreeSet<_> = chunks.iter().map(|it| (it.len() / MIB, it.as_ptr())).collect();
+    assert_eq!(Vec::from_iter(buffers.iter().map(|it| it.0)), [1, 8, 8]);
+    drop(chunks);
+    read(0).await;
+    assert_eq!(reader.large_responses.permits.available_permits(), LARGE_BUFFERS_MAX - 1);
+    tokio::time::sleep(2 * TRANSFER_TIME_MAX).await;
+    assert_eq!(reader.large_responses.permits.available_permits(), LARGE_BUFFERS_MAX);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_transfer_ends_large_chunks_while_downloads_go_on() {
+    let (snapshot, _) = snapshot_of(3);
+    let reader = FetchReader::default();
+    let read = || reader.read_chunk(Arc::clone(&snapshot), 0, 2 * MIB).map(Result::unwrap);
+    let slow_chunk = read().await;
+    tokio::time::sleep(2 * TRANSFER_TIME_MAX).await;
+    drop(slow_chunk);
+    for (idle_time, mib) in [(PAUSE * 2 / 3, 1), (PAUSE * 2 / 3, 1), (PAUSE * 2, 2)] {
+        tokio::time::sleep(idle_time).await;
+        assert_eq!(read().await.len(), mib * MIB);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn batches_that_were_read_ahead_never_pass_the_high_watermark() {
+    let count = 2 * MIB / test_batch(0, 1, 5_000).len();
+    let (batches, stored_log, log_in_memory) = logs_of(count + 2, 5_000);
+    let earlier_log =
+        MetadataLog::new(batches[count].next_offset(), [], Arc::new(Store(batches.clone())));
+    for (log, next_log, end) in
+        [(&stored_log, &stored_log, count + 2), (&log_in_memory, &earlier_log, count + 1)]
+    {
+        let reader = FetchReader::default();
+        let first = reader.read_batches(log, 0, 2 * MIB).await.unwrap();
+        assert!(first.bytes == metadata_log::join(&batches[..count]));
+        let rest =
+            reader.read_batches(next_log, first.next_offset.unwrap(), 2 * MIB).await.unwrap();
+        assert!(rest.bytes == metadata_log::join(&batches[count..end]));
+    }
 }

@@ -12,24 +12,41 @@ use super::{CHUNK_BYTES_MAX, FileChecksum};
 /// The smallest part of a file that can be verified. The checksums of 100 MiB take 25 KiB.
 pub(crate) const BLOCK_BYTES: usize = 16 * 1024;
 
-/// The CRC-32C of each block, and the checksum of the file that these blocks form.
+/// The CRC-32C of the file up to each block, and that of the whole file. So one pass gives both.
 #[derive(Debug)]
-pub(super) struct BlockChecksums {
+pub(crate) struct BlockChecksums {
     block_crcs: Vec<u32>,
-    pub(super) whole_file: FileChecksum,
+    pub(crate) whole_file: FileChecksum,
 }
 
 impl BlockChecksums {
+    pub(super) const EMPTY: Self =
+        Self { block_crcs: Vec::new(), whole_file: FileChecksum { bytes: 0, crc: 0 } };
+
     /// Reads a file of this length. Blocks.
     pub(super) fn of_file(file: &File, bytes: u64) -> Result<Self> {
-        let mut block_crcs = Vec::new();
-        let mut crc = 0;
+        let mut checksums = Self::EMPTY;
         for position in (0..bytes).step_by(CHUNK_BYTES_MAX) {
-            let chunk = read_range(file, position..bytes.min(position + CHUNK_BYTES_MAX as u64))?;
-            crc = crc32c::crc32c_append(crc, &chunk);
-            block_crcs.extend(chunk.chunks(BLOCK_BYTES).map(crc32c::crc32c));
+            checksums
+                .append(&read_range(file, position..bytes.min(position + CHUNK_BYTES_MAX as u64))?);
         }
-        Ok(Self { block_crcs, whole_file: FileChecksum { bytes, crc } })
+        Ok(checksums)
+    }
+
+    /// Adds the next bytes of the file.
+    pub(super) fn append(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            let used_bytes = (self.whole_file.bytes % BLOCK_BYTES as u64) as usize;
+            let (part, rest) = bytes.split_at(bytes.len().min(BLOCK_BYTES - used_bytes));
+            self.block_crcs.extend((used_bytes == 0).then_some(self.whole_file.crc));
+            self.whole_file.crc = crc32c::crc32c_append(self.whole_file.crc, part);
+            self.whole_file.bytes += part.len() as u64;
+            bytes = rest;
+        }
+    }
+
+    fn crc_before(&self, block: u64) -> u32 {
+        self.block_crcs.get(block as usize).copied().unwrap_or(self.whole_file.crc)
     }
 
     /// Reads a range within the file, and verifies the blocks that it touches. Blocks.
@@ -41,7 +58,8 @@ impl BlockChecksums {
         let blocks = read_range(file, start..end)?;
         for (number, block) in (first_block..).zip(blocks.chunks(BLOCK_BYTES)) {
             ensure!(
-                self.block_crcs.get(number as usize) == Some(&crc32c::crc32c(block)),
+                crc32c::crc32c_append(self.crc_before(number), block)
+                    == self.crc_before(number + 1),
                 "the block at byte {} has a wrong checksum",
                 number * block_bytes
             );

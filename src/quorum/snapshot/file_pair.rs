@@ -13,9 +13,8 @@ use anyhow::{Context, Result};
 use super::raft_state_file::{RaftStateFile, SnapshotSummary};
 use super::transfer::SnapshotFiles;
 use crate::feed::snapshot_file as feed;
-use crate::feed::snapshot_file::{FileChecksum, SnapshotHeader, SnapshotId};
+use crate::feed::snapshot_file::{SnapshotHeader, SnapshotId};
 use crate::files::{rename_file, sync_directory, temp_path, write_durably};
-use crate::image::Image;
 use crate::quorum::applied_state::AppliedState;
 use crate::quorum::fs_util::copy_open_file;
 
@@ -63,15 +62,22 @@ impl SnapshotFilePair {
         let image = &state.image;
         let id = SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() };
         let same_id = existing_pairs.iter().find(|pair| pair.summary.id == id);
-        let checkpoint_checksum = match same_id {
-            Some(same_id) => same_id.summary.checkpoint_checksum,
+        let (checkpoint_checksum, block_checksums) = match same_id {
+            Some(same_id) => (same_id.summary.checkpoint_checksum, None),
             None => {
                 let path = directory.join(id.file_name());
                 let temporary = temp_path(&path);
                 fs::remove_file(&temporary).ok();
-                let checksum = write_checkpoint(&temporary, id, image)?;
+                let version = image.features().metadata_version().unwrap_or_default();
+                let checksums = feed::write_with_checksums(
+                    &temporary,
+                    id,
+                    &SnapshotHeader::of(image),
+                    version,
+                    image.records(),
+                )?;
                 rename_file(&temporary, &path)?;
-                checksum
+                (checksums.whole_file, Some(checksums))
             }
         };
         let summary = SnapshotSummary {
@@ -85,7 +91,11 @@ impl SnapshotFilePair {
         let offset_index = state.offset_index.clone();
         let raft_state =
             RaftStateFile { summary, fence, offset_index, extra_state: image.side_bytes().into() };
-        Self::commit(directory, raft_state, same_id)
+        let pair = Self::commit(directory, raft_state, same_id)?;
+        if let Some(checksums) = block_checksums {
+            pair.checkpoint.set_block_checksums(checksums);
+        }
+        Ok(pair)
     }
 
     /// Gives received files their final names. `existing_pairs` are the intact snapshots in this directory. Blocks.
@@ -154,12 +164,6 @@ pub(super) fn load_state(
         stale_batch_fence: raft_state.fence,
         offset_index: raft_state.offset_index.clone(),
     })
-}
-
-/// Writes and syncs the checkpoint of this image.
-fn write_checkpoint(path: &Path, id: SnapshotId, image: &Image) -> Result<FileChecksum> {
-    let metadata_version = image.features().metadata_version().unwrap_or_default();
-    feed::write(path, id, &SnapshotHeader::of(image), metadata_version, image.records())
 }
 
 #[cfg(test)]
