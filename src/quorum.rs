@@ -190,6 +190,11 @@ pub fn is_log_file(name: &str) -> bool {
         || snapshot::is_snapshot_file(name)
 }
 
+/// Whether the node of this metadata directory has seen a log of its cluster at another controller.
+pub(crate) fn has_seen_log(directory: &Path) -> bool {
+    directory.join(membership::driver::SIGHTING_FILE).exists()
+}
+
 impl Quorum {
     /// Whether this metadata directory holds a log.
     pub fn has_log(directory: &Path) -> bool {

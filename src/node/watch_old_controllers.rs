@@ -52,9 +52,14 @@ pub(super) async fn watch_old_controllers(
                     .is_none_or(|last_log_time| last_log_time.elapsed() >= LOG_REPEAT_INTERVAL) =>
             {
                 last_log_time = Some(Instant::now());
+                let remedy = if settings.left_behind.is_empty() {
+                    "Stop the old controllers at once"
+                } else {
+                    "If this quorum has your topics and your brokers, stop the old controllers at once"
+                };
                 tracing::error!(
                     "split control plane: old Kafka controller {} at {} is active again in epoch {old_epoch}, but \
-                     YAKt controls this cluster in epoch {epoch}. Stop the old controllers at once, and prevent them \
+                     YAKt controls this cluster in epoch {epoch}. {remedy}, and prevent them \
                      from starting: brokers may register with them, and mark replicas of unknown topics stray",
                     leader.0,
                     join(host, *port)

@@ -58,6 +58,11 @@ impl BrokerLogins {
         lock(&self.accepted).get(&broker).cloned()
     }
 
+    /// The host from which each broker has last sent a request.
+    pub(crate) fn accepted_hosts(&self) -> BTreeMap<BrokerId, String> {
+        lock(&self.accepted).iter().map(|(broker, client)| (*broker, client.host.clone())).collect()
+    }
+
     /// Whether this principal has acted as a broker.
     pub(crate) fn is_broker_principal(&self, principal: &str) -> bool {
         lock(&self.accepted).values().any(|client| &*client.principal == principal)

@@ -270,6 +270,21 @@ def silent_listener(trial: Trial) -> None:
     trial.run_yakt("demote", "1", "--cancel")
 
 
+def copied_address(trial: Trial) -> None:
+    """Broker 1 restarts with the advertised address of broker 2."""
+    server = trial.cluster.brokers[1]
+    file = Path(server.command[-1])
+    right_text = file.read_text()
+    server.terminate()
+    file.write_text(f"{right_text}\nadvertised.listeners=PLAINTEXT://{trial.cluster.broker_addresses[2]}\n")
+    trial.start([1])
+    trial.await_problem("shared_broker_addresses", ["1", "2"])
+    trial.await_remedy("correct_broker_address", [1, 2])
+    file.write_text(right_text)
+    server.terminate()
+    trial.start([1])
+
+
 def other_cluster_id(trial: Trial) -> None:
     """Broker 1 gets new disks, which are formatted with another cluster id."""
     cluster, server = trial.cluster, trial.cluster.brokers[1]
@@ -378,7 +393,7 @@ CASES: dict[str, Callable[[Trial], None]] = {
     case.__name__.replace("_", "-"): case
     for case in (
         *(isolated_leader, hanging_disk, observed_hanging_disk, stale_metadata, stale_broker, protected_removal),
-        *(flapping, silent_listener, other_cluster_id, other_clusters_broker, overridden_setting, rack_down),
+        *(flapping, silent_listener, copied_address, other_cluster_id, other_clusters_broker, overridden_setting, rack_down),
     )
 }
 

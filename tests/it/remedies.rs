@@ -101,7 +101,10 @@ fn status_and_doctor_name_what_is_wrong_with_running_voters() {
     wait_for_remedy(&first, "recover_quorum", &[]);
     wait_for_remedy(&empty_nodes[1], "ask_controller", &[1]);
     assert_both_say(2, "Controllers 2, 3 run on an empty or another data directory");
+    wait_until(|| data(2, "data/log-seen-at").exists());
     empty_nodes.into_iter().for_each(Node::kill);
+    let output = output_of(roots[2].path(), "yakt doctor node.properties");
+    assert!(output.contains("WARN   log: it is empty, and another controller has"), "{output}");
     for index in [1, 2] {
         fs::remove_dir_all(data(index, "data")).unwrap();
         fs::rename(data(3, "disks/unmounted").join(index.to_string()), data(index, "data"))

@@ -272,6 +272,11 @@ async fn check_log(findings: &mut Findings, settings: &Settings) {
         OfflineLog::check(directory, settings.log_format, Arc::new(SystemClock::new())).await
     };
     match check.await {
+        Ok(0) if crate::quorum::has_seen_log(directory) => findings.add_warning(
+            CATEGORY,
+            "it is empty, and another controller has the metadata of this cluster. If this node still has its old disk, mount \
+             it, or correct log.dirs",
+        ),
         Ok(end_offset) => {
             findings.add_passed(CATEGORY, format!("it applies up to its end, offset {end_offset}"))
         }

@@ -139,6 +139,7 @@ impl HealthMonitor {
                 BTreeMap::new()
             },
             silent_listeners,
+            hosts: self.observations.broker_logins.accepted_hosts(),
             ended_processes: self.observations.ended_processes.all(),
             ..BrokerEvidence::default()
         }

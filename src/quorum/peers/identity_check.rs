@@ -198,8 +198,8 @@ impl PeerIdentities {
         if !std::mem::replace(is_logged, true) {
             tracing::error!(
                 "controller {node} runs on the old data directory that yakt recover excluded. It \
-                 is refused here, but brokers without metadata may follow it. Stop it, move that \
-                 directory away, and start it with an empty one"
+                 is refused here, but brokers without metadata may follow it. If this quorum has your \
+                 topics and your brokers, stop it, move that directory away, and start it with an empty one"
             );
         }
         true

@@ -130,7 +130,7 @@ pub(super) fn diagnose(
 ) -> Vec<Diagnosis> {
     let groups = [
         controllers.diagnose(),
-        node_reports::diagnose(evidence),
+        node_reports::diagnose(evidence, brokers.do_all_run()),
         brokers.diagnose(),
         refusals::diagnose(evidence),
         operation_problems::diagnose(evidence),

@@ -44,6 +44,8 @@ pub(crate) struct BrokerEvidence {
     pub(crate) standstill_ms: BTreeMap<BrokerId, Millis>,
     /// For each such broker, a listener that has accepted connections and no longer does.
     pub(crate) silent_listeners: BTreeMap<BrokerId, SocketAddr>,
+    /// The host from which each broker sends its heartbeats.
+    pub(crate) hosts: BTreeMap<BrokerId, String>,
 }
 
 /// The brokers of a cluster, by their faults.

@@ -14,6 +14,7 @@ use super::{HealthEvidence, NAMED_MAX, NodeReport, is_observer};
 use crate::ids::BrokerId;
 use crate::image::{BrokerRegistration, Image, PartitionCursor, PartitionView};
 use crate::rules::moves::report::count_text;
+use crate::settings::listeners::join;
 use crate::text_escaping::escape_line;
 
 /// Turns the faults of brokers into problems.
@@ -37,6 +38,11 @@ impl<'a> BrokerProblems<'a> {
             && self.faults.unconfirmed.is_empty()
     }
 
+    /// Whether a request of each registered broker has arrived lately.
+    pub(super) fn do_all_run(&self) -> bool {
+        self.image.brokers().all(|it| self.faults.running.contains(&it.id))
+    }
+
     pub(super) fn diagnose(&self) -> Vec<Option<Diagnosis>> {
         let HealthEvidence { cluster, partitions, brokers, .. } = self.evidence;
         let unclean_elections = brokers.events.unclean_elections_problem(cluster.now);
@@ -45,6 +51,7 @@ impl<'a> BrokerProblems<'a> {
             self.offline_partitions(),
             self.missing_replicas(UnderMinIsrPartitions, &partitions.under_min_isr),
             self.partitions_of_dropped_brokers(),
+            self.shared_addresses(),
             self.isolated_leaders(),
             self.dropped_brokers(),
             self.flapping_brokers(),
@@ -144,6 +151,26 @@ impl<'a> BrokerProblems<'a> {
         let mut partitions = NamedPartitions::default();
         brokers.clone().flat_map(|id| self.partitions_led_by(id)).for_each(|it| partitions.add(it));
         Some(partitions.to_problem(PartitionsOfDroppedBrokers)?.advise(RepairCause.at(brokers)))
+    }
+
+    /// Running brokers on several hosts whose advertised addresses are all equal. A single shared listener can be that of a load
+    /// balancer, or one for local tools.
+    fn shared_addresses(&self) -> Option<Diagnosis> {
+        let mut brokers_by_addresses = BTreeMap::<BTreeSet<_>, Vec<_>>::new();
+        for broker in self.image.brokers().filter(|it| self.faults.running.contains(&it.id)) {
+            let addresses = broker.end_points.iter().map(|it| (it.host.as_str(), it.port));
+            brokers_by_addresses.entry(addresses.collect()).or_default().push(broker.id);
+        }
+        brokers_by_addresses.retain(|addresses, ids| {
+            let hosts = ids.iter().filter_map(|id| self.evidence.brokers.hosts.get(id));
+            !addresses.is_empty() && BTreeSet::from_iter(hosts).len() > 1
+        });
+        let facts = brokers_by_addresses.iter().take(NAMED_MAX).map(|(addresses, ids)| {
+            let addresses = first_few(addresses.iter().map(|(host, port)| join(host, *port)));
+            format!("{} advertise {}.", fill_template("{Broker}", ids), escape_line(&addresses))
+        });
+        let ids: Vec<_> = brokers_by_addresses.values().flatten().copied().collect();
+        Some(SharedBrokerAddresses.with_actions_at(&ids, &[CorrectBrokerAddress])?.state(facts))
     }
 
     fn isolated_leaders(&self) -> Option<Diagnosis> {

@@ -10,7 +10,10 @@ use super::*;
 use crate::ids::directory;
 use crate::ids::{BrokerId, ConfigResource};
 use crate::records::batch::Batch;
-use crate::records::{BrokerRegistrationChangeRecord, PartitionChangeRecord, Record};
+use crate::records::{
+    BrokerEndpoint, BrokerRegistrationChangeRecord, PartitionChangeRecord, Record,
+    RegisterBrokerRecord,
+};
 use crate::rules::broker_changes::change_of;
 use crate::rules::test_cluster::{TestCluster, broker_ids, topic_id};
 
@@ -297,6 +300,33 @@ fn silent_listener_of_an_active_broker_is_named() {
     "#]]);
     watched.set_fenced(1, 1, true);
     assert_eq!(watched.names(), ["fenced_brokers 1"]);
+}
+
+#[test]
+fn running_brokers_on_several_hosts_must_not_advertise_only_the_same_addresses() {
+    let mut watched = WatchedCluster::new();
+    for (id, names) in [(5, ["a", "b"]), (6, ["b", "a"]), (7, ["a", "c"])] {
+        let endpoint = |host: &str| BrokerEndpoint {
+            name: host.into(),
+            host: host.into(),
+            ..Default::default()
+        };
+        let (broker_id, end_points) = (BrokerId(id), names.map(endpoint).into());
+        let record = RegisterBrokerRecord { broker_id, end_points, ..Default::default() };
+        watched.commit(RegisterBrokerRecord { fenced: false, ..record }, true);
+    }
+    watched.cluster.advance_clocks(1);
+    watched.evidence.heartbeat_times =
+        [5, 6, 7].map(|id| (BrokerId(id), watched.cluster.now)).into();
+    watched.evidence.hosts = [5, 6, 7].map(|id| (BrokerId(id), "one".to_owned())).into();
+    assert_eq!(watched.problems(), []);
+    watched.evidence.hosts = [5, 6, 7].map(|id| (BrokerId(id), id.to_string())).into();
+    watched.assert_problems(expect![[r#"
+        shared_broker_addresses 5,6
+          Clients and followers can reach only one of them there. Brokers 5, 6 advertise a:0, b:0. Compare advertised.listeners of brokers 5, 6 with their hosts. Correct each wrong file, and restart its broker.
+    "#]]);
+    watched.evidence.heartbeat_times.remove(&BrokerId(5));
+    assert_eq!(watched.problems(), []);
 }
 
 #[test]

@@ -109,7 +109,10 @@ fn merge_findings<'a>(
 }
 
 /// The problems that the nodes have reported of themselves.
-pub(super) fn diagnose(evidence: &HealthEvidence<'_>) -> Vec<Option<Diagnosis>> {
+pub(super) fn diagnose(
+    evidence: &HealthEvidence<'_>,
+    has_all_brokers: bool,
+) -> Vec<Option<Diagnosis>> {
     let (nodes, now) = (evidence.cluster.nodes, evidence.cluster.now);
     let nodes_with = |has_problem: &dyn Fn(&NodeCondition) -> bool| -> Vec<BrokerId> {
         nodes.iter().filter(|it| has_problem(it)).map(|it| BrokerId(it.node_id)).collect()
@@ -117,10 +120,16 @@ pub(super) fn diagnose(evidence: &HealthEvidence<'_>) -> Vec<Option<Diagnosis>> 
     let expires_soon = |it: &NodeCondition| {
         it.certificate_ends_ms > 0 && it.certificate_ends_ms - now < CERTIFICATE_WARNING_MS
     };
+    // After a recovery by mistake, the brokers follow the other quorum, and this one must be stopped.
+    let may_be_mistaken = evidence.cluster.divergence.is_some() && !has_all_brokers;
     let mut problems = vec![
-        OldControllersActive
-            .when(nodes.iter().any(|it| it.old_controller_leads))
-            .map(|it| it.advise(StopOldControllers)),
+        OldControllersActive.when(nodes.iter().any(|it| it.old_controller_leads)).map(|it| {
+            if may_be_mistaken {
+                it.state(["Your brokers may follow them.".to_owned()]).advise(CompareControllers)
+            } else {
+                it.advise(StopOldControllers)
+            }
+        }),
         LowDiskSpace.with_actions_at(&nodes_with(&is_short_of_disk_space), &[FreeDiskSpace]),
         ExpiringCertificates.with_actions_at(&nodes_with(&expires_soon), &[ReplaceCertificate]),
     ];

@@ -72,7 +72,7 @@ problem_kinds! {
         "{n} running with other metadata than the other voters",
         "Do not read metadata from it meanwhile.";
     OldControllersActive, "old_controllers_active", Critical, "controller", VotersHaveNoFault, ControllerFault,
-        "Replaced Kafka controllers are active again", "";
+        "Controllers that this quorum has replaced are active again", "";
     DivergedBrokers, "diverged_brokers", Critical, "broker", BrokersWork, BrokerFault,
         "{n} ahead of the controllers, and gets no metadata",
         "The controllers run on empty disks or on an older copy of the metadata.";
@@ -92,6 +92,9 @@ problem_kinds! {
     PartitionsOfDroppedBrokers, "partitions_of_dropped_brokers", Critical, "partition", PartitionsAreInSync, Partition,
         "{n} led by a broker that other leaders have dropped",
         "They may take no writes, although their replicas are in sync.";
+    SharedBrokerAddresses, "shared_broker_addresses", Warning, "broker", BrokersWork, BrokerFault,
+        "{n} advertising the same address as another broker",
+        "Clients and followers can reach only one of them there.";
     IsolatedLeaders, "isolated_leaders", Warning, "broker", BrokersWork, BrokerFault,
         "{n} leading partitions, but healthy followers cannot fetch from it", "";
     DroppedBrokers, "dropped_brokers", Warning, "broker", BrokersWork, BrokerFault,

@@ -65,7 +65,7 @@ remedy_actions! {
     RecoverQuorum, "recover_quorum", Loses("the changes that the chosen copy of the metadata lacks"),
         "Only if a majority of the voters has lost its disks permanently, use `yakt recover`: see docs/lost-quorum.md.";
     CompareControllers, "compare_controllers", Harmless,
-        "Ask each controller for its status, to find the log that has your topics.";
+        "Ask each controller for its status, to find the log that has your topics and the most living brokers.";
     KeepOneLog, "keep_one_log", Loses("the changes in the other log, and the records that were written under them"),
         "Then keep only that log, as that section says. If several controllers lead, stop the brokers first, because they could mix the logs.";
     StopOldControllers, "stop_old_controllers", Harmless,
@@ -106,6 +106,8 @@ remedy_actions! {
     RepairCause, "repair_cause", Harmless, "{Broker} {has a problem of its own|have problems of their own}: repair that first.";
     CheckBrokerHosts, "check_broker_hosts", Harmless, "Check the disks, the network and the load of {broker}.";
     CheckBrokerListeners, "check_broker_listeners", Harmless, "Check the network and the firewalls at the listeners of {broker}.";
+    CorrectBrokerAddress, "correct_broker_address", Harmless,
+        "Compare advertised.listeners of {broker} with their hosts. Correct each wrong file, and restart its broker.";
     CheckRack, "check_rack", Harmless, "Check the power and the network of {broker}. Stop no broker of another rack meanwhile.";
     RestartBrokers, "restart_brokers", Harmless, "If {its log shows|their logs show} no other cause, restart {broker}{|, one at a time}.";
     DemoteBroker, "demote_broker", Harmless, "Move the leaders away from {broker} with `yakt demote {id} --yes`.";

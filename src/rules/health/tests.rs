@@ -326,6 +326,23 @@ fn diverged_logs_are_reported() {
 }
 
 #[test]
+fn recovered_node_advises_to_stop_the_old_quorum_only_if_it_has_all_brokers() {
+    let mut cluster = healthy_cluster();
+    cluster.advance_clocks(1);
+    for (broker_count, remedy) in [(usize::MAX, "Stop them at once"), (1, "Ask each controller")] {
+        let problems = problems_after_edit(&cluster, |state| {
+            state.divergence_reason = Some("Controller 3002 has another metadata log");
+            state.nodes[0].old_controller_leads = true;
+            let row = state.replicas[0].clone();
+            let brokers = cluster.image.brokers().take(broker_count);
+            state.replicas.extend(brokers.map(|it| ReplicaState { id: it.id, ..row.clone() }));
+        });
+        assert_eq!(problems[1].name, "old_controllers_active");
+        assert!(problems[1].hint.contains(remedy), "{problems:?}");
+    }
+}
+
+#[test]
 fn observer_that_is_cut_off_reports_only_that() {
     let mut cluster = healthy_cluster();
     (cluster.quorum.node_id, cluster.quorum.leader, cluster.quorum.active) = (-1, None, false);

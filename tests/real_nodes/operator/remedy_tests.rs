@@ -59,6 +59,7 @@ fn test_of(action: RemedyAction) -> RemedyTest {
         | RestartBrokers
         | StopFlappingBroker
         | StopBroker
+        | CorrectBrokerAddress
         | CheckRack
         | FormatBroker
         | CorrectBrokersControllers
