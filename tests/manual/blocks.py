@@ -18,7 +18,7 @@ A mark without a block of its own does something that the page describes in word
     <!-- run printed: c1: WORD -->      runs the command that begins with WORD in the output of the host's first server
     <!-- start printed: c1: WORD -->    the same for a server
     <!-- remedy: b1: ACTION FILE=f -->  waits until the status at c1 advises the action, and runs its printed command, if it has
-                                        one. NAME=VALUE fills a placeholder, and other words are appended
+                                        one. A URL is asked in place of c1, NAME=VALUE fills a placeholder, and other words are appended
     <!-- stop: c1 -->                   stops the servers and the services of the host, the last one first
     <!-- steps of: PAGE.md#SECTION -->  runs the numbered steps of a linked procedure, with the marks inside them
     <!-- write records: b1 orders -->   writes numbered records with acks=all; it creates a topic that does not exist

@@ -170,10 +170,11 @@ class Examples:
 
     def run_remedy(self, block: blocks.Block, host: Host) -> None:
         action, *words = block.argument.split()
+        address = words.pop(0) if words and words[0].startswith("http://") else "c1:9093"
         remedy: dict[str, object] = {}
 
         def is_advised() -> bool:
-            remedy.update(find_remedy(host.shell("yakt status c1:9093 --json 2>/dev/null").stdout, action) or {})
+            remedy.update(find_remedy(host.shell(f"yakt status {address} --json 2>/dev/null").stdout, action) or {})
             return bool(remedy)
 
         wait_until(f"the status advises {action}", is_advised)
