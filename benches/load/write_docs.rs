@@ -25,8 +25,13 @@ const TABLES: &[(&str, &str, &[&str])] = &[
         "failover.kill.p50", "failover.early.max", "failover.term.p50", "failover.lan.p50", "crash.producer", "fence.100k",
     ]),
     (BENCHMARKS, "size", &[
-        "idle.rss", "scale.1m.took", "scale.1m.rss", "scale.1m.disk", "scale.1m.restart", "catch_up.snapshot.big",
+        "idle.rss", "scale.1m.took", "scale.1m.rss", "scale.1m.disk", "scale.1m.restart",
     ]),
+    (BENCHMARKS, "streams", &[
+        "stream.config.100.cpu", "stream.config.500.cpu", "stream.acl.100.cpu", "stream.acl.500.cpu", "stream.isr.100.cpu",
+        "stream.isr.500.cpu", "stream.config.500.seen", "stream.config.500.missed",
+    ]),
+    (BENCHMARKS, "downloads", &["catch_up.snapshot.big", "catch_up.snapshot.far", "catch_up.log.big", "catch_up.log.far"]),
     (BENCHMARKS, "fleet", &[
         "fleet.2m.rss", "fleet.2m.failover", "fleet.2m.voter", "fleet.2m.broker", "fleet.2m.rack", "fleet.2m.fenced", "fleet.2m.elections",
         "fleet.10m.rss", "fleet.10m.failover", "fleet.10m.voter", "fleet.10m.broker", "fleet.10m.rack", "fleet.10m.status",

@@ -50,6 +50,9 @@ pub(super) async fn measure_broker_cost(
         return Ok(());
     }
     let with_defaults = if subject == Subject::Yakt { subject } else { Subject::Apache };
+    if with_defaults != subject {
+        results.add_remark_about(subject, "Apache's controller had its default linger.".to_owned());
+    }
     let keys = [AUTHORIZER, LONG_SESSION_TIMEOUT].concat();
     let mut cluster = Cluster::start_standalone(env, with_defaults, "", &keys).await?;
     let holders = FakeBrokers::register(&mut cluster, 1..=3).await?;
