@@ -40,7 +40,12 @@ pub(super) struct AppendLinger {
 
 impl AppendLinger {
     pub(super) fn new(linger_ms: i64) -> Self {
-        let stream = WriteStream { linger_ms: linger_ms.min(WINDOW_MS), ..WriteStream::default() };
+        let stream = WriteStream {
+            linger_ms: linger_ms.min(WINDOW_MS),
+            // No stream is older than the process, whose start is no pause between two batches.
+            next_collection_at: Ticks(0).plus_ms(STREAM_AGE_MS_MIN),
+            ..WriteStream::default()
+        };
         Self { stream, waiting_requests: Vec::new(), last_arrivals: BTreeMap::new() }
     }
 
