@@ -263,6 +263,7 @@ fn upgraded_voter_enforces_the_policy() {
 }
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the length of the pause is the fault")]
 fn raised_timeouts_outlast_the_pauses_of_leaders() {
     let (roots, (configs, _)) = ([(); 3].map(|()| temp_directory()), three_voter_configs());
     let start = |index: usize, timeout_ms: u32| {
@@ -300,6 +301,7 @@ fn raised_timeouts_outlast_the_pauses_of_leaders() {
 }
 
 #[track_caller]
+#[expect(clippy::disallowed_methods, reason = "it polls other processes")]
 fn wait_until(mut condition: impl FnMut() -> bool) {
     let started_at = Instant::now();
     while !condition() {
