@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 
 use anyhow::{Context, Result};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use self::large_responses::{DownloadSource, LARGE_RESPONSE_BYTES_MAX, LargeResponses};
@@ -366,8 +366,8 @@ impl DownloadSource for SnapshotSource {
         }
     }
 
-    fn read(&self, position: i64) -> Result<(Bytes, i64)> {
-        let chunk = self.snapshot.read_range(position as u64, self.bytes_max)?;
+    fn read(&self, position: i64, buffer: BytesMut) -> Result<(Bytes, i64)> {
+        let chunk = self.snapshot.read_range(position as u64, self.bytes_max, buffer)?;
         let end = position + chunk.len() as i64;
         Ok((chunk, end))
     }
@@ -387,9 +387,10 @@ impl DownloadSource for LogSource {
         BufferKey::Batches { offset, bytes_max: self.bytes_max }
     }
 
-    fn read(&self, offset: Offset) -> Result<(Bytes, Offset)> {
-        let batches = JoinedBatches::of(&self.log.slice(offset, self.bytes_max)?);
-        Ok((batches.bytes, batches.next_offset.context("there are no batches")?))
+    fn read(&self, offset: Offset, mut buffer: BytesMut) -> Result<(Bytes, Offset)> {
+        let batches = self.log.slice(offset, self.bytes_max)?;
+        batches.iter().for_each(|batch| buffer.extend_from_slice(&batch.0));
+        Ok((buffer.freeze(), batches.last().context("there are no batches")?.next_offset()))
     }
 
     fn end(&self) -> Offset {

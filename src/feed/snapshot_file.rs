@@ -18,7 +18,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use anyhow::{Context, anyhow, bail, ensure};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 pub(crate) use self::block_checksums::BLOCK_BYTES;
 use self::block_checksums::BlockChecksums;
@@ -265,15 +265,22 @@ impl Snapshot {
 
     /// At most `bytes_max` bytes from `position` on, up to the end of the file. Blocks.
     pub fn read_at(&self, position: u64, bytes_max: usize) -> io::Result<Bytes> {
-        self.read_range(position, bytes_max.min(CHUNK_BYTES_MAX))
+        self.read_range(position, bytes_max.min(CHUNK_BYTES_MAX), BytesMut::new())
     }
 
-    /// The same without the limit of a chunk.
-    pub(super) fn read_range(&self, position: u64, bytes_max: usize) -> io::Result<Bytes> {
+    /// The same in this buffer, and without the limit of a chunk.
+    pub(super) fn read_range(
+        &self,
+        position: u64,
+        bytes_max: usize,
+        buffer: BytesMut,
+    ) -> io::Result<Bytes> {
         let start = position.min(self.size_bytes);
         let end = self.size_bytes.min(start + bytes_max as u64);
         let chunk = self.verify().and_then(|checksums| {
-            checksums.read_verified(&self.file, start..end).map_err(|error| self.withdraw(&error))
+            checksums
+                .read_verified(&self.file, start..end, buffer)
+                .map_err(|error| self.withdraw(&error))
         });
         chunk.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }

@@ -4,15 +4,15 @@
 //! A broker gives up on a response after two seconds, so a slow transfer ends all large ones until the downloads are over.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use anyhow::Result;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::{BufferKey, FetchReader};
+use super::{BufferKey, FetchReader, SMALL_READ_BYTES};
 use crate::environment::spawn;
 use crate::locks::lock;
 
@@ -24,12 +24,16 @@ pub(super) const LARGE_BUFFERS_MAX: usize = 2;
 pub(super) const TRANSFER_TIME_MAX: Duration = Duration::from_secs(1);
 /// The downloads are over when no large response was requested for this long.
 pub(super) const PAUSE: Duration = Duration::from_secs(60);
+/// The memory of a buffer is used again for at most this time. New memory takes longer than the read itself.
+pub(super) const REUSE_TIME_MAX: Duration = Duration::from_secs(10);
+/// A read of a snapshot includes the whole blocks at both ends.
+const BUFFER_CAPACITY: usize = LARGE_RESPONSE_BYTES_MAX + 2 * SMALL_READ_BYTES;
 
 /// A snapshot or the log, with the size limit of a request.
 pub(super) trait DownloadSource: Send + Sync {
     fn key(&self, position: i64) -> BufferKey;
-    /// The bytes from this position on, and the position after them. Blocks.
-    fn read(&self, position: i64) -> Result<(Bytes, i64)>;
+    /// The bytes from this position on, in this empty buffer, and the position after them. Blocks.
+    fn read(&self, position: i64, buffer: BytesMut) -> Result<(Bytes, i64)>;
     fn end(&self) -> i64;
 }
 
@@ -41,6 +45,8 @@ pub(super) struct LargeResponses {
     pub(super) permits: Arc<Semaphore>,
     reads_ahead: Mutex<BTreeMap<BufferKey, BufferClaim>>,
     paused_until: Mutex<Option<Instant>>,
+    /// The buffers that were sent. A task owns them for [`REUSE_TIME_MAX`].
+    spare_buffers: Mutex<Weak<Mutex<Vec<BytesMut>>>>,
 }
 
 impl Default for LargeResponses {
@@ -49,11 +55,35 @@ impl Default for LargeResponses {
             permits: Semaphore::new(LARGE_BUFFERS_MAX).into(),
             reads_ahead: Mutex::default(),
             paused_until: Mutex::default(),
+            spare_buffers: Mutex::default(),
         }
     }
 }
 
 impl LargeResponses {
+    /// An empty buffer for the holder of a permit. It is new only if none is spare, so there are no more buffers than permits.
+    fn take_buffer(&self) -> BytesMut {
+        let mut spare_buffers = lock(&self.spare_buffers);
+        let buffers = spare_buffers.upgrade().unwrap_or_else(|| {
+            let buffers = Arc::default();
+            *spare_buffers = Arc::downgrade(&buffers);
+            let kept_buffers = Arc::clone(&buffers);
+            spawn(async move {
+                sleep(REUSE_TIME_MAX).await;
+                drop(kept_buffers);
+            });
+            buffers
+        });
+        let mut buffer = lock(&buffers).pop().unwrap_or_default();
+        buffer.clear();
+        buffer.reserve(BUFFER_CAPACITY);
+        buffer
+    }
+
+    pub(super) fn spare_buffers(&self) -> Option<Arc<Mutex<Vec<BytesMut>>>> {
+        lock(&self.spare_buffers).upgrade()
+    }
+
     fn pause_if_slow(&self, started_at: Instant) {
         if started_at.elapsed() > TRANSFER_TIME_MAX {
             *lock(&self.paused_until) = Some(Instant::now() + PAUSE);
@@ -78,6 +108,9 @@ impl AsRef<[u8]> for Transfer {
 impl Drop for Transfer {
     fn drop(&mut self) {
         self.responses.pause_if_slow(self.started_at);
+        if let Some(buffers) = self.responses.spare_buffers() {
+            lock(&buffers).extend(std::mem::take(&mut self.bytes).try_into_mut());
+        }
     }
 }
 
@@ -116,7 +149,9 @@ impl FetchReader {
         let (reader, started_at) = (self.clone(), Instant::now());
         let (claim, claim_receiver): (BufferClaim, _) = oneshot::channel();
         spawn(async move {
-            let (bytes, end) = reader.read_disk(move |_| source.read(position)).await.ok()?;
+            let buffer = reader.large_responses.take_buffer();
+            let read = reader.read_disk(move |_| source.read(position, buffer));
+            let (bytes, end) = read.await.ok()?;
             reader.large_responses.pause_if_slow(started_at);
             let request = timeout(TRANSFER_TIME_MAX, claim_receiver).await.ok()?.ok()?;
             request.send((bytes, end, permit)).ok()

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures::FutureExt;
 use futures::future::join_all;
 
-use super::large_responses::{LARGE_BUFFERS_MAX, PAUSE, TRANSFER_TIME_MAX};
+use super::large_responses::{LARGE_BUFFERS_MAX, PAUSE, REUSE_TIME_MAX, TRANSFER_TIME_MAX};
 use super::*;
 use crate::feed::metadata_log::tests::{Store, test_batch};
 use crate::feed::snapshot_file::SnapshotId;
@@ -155,6 +155,24 @@ async fn few_readers_get_large_chunks_and_an_abandoned_download_keeps_no_memory(
     assert_eq!(reader.large_responses.permits.available_permits(), LARGE_BUFFERS_MAX - 1);
     tokio::time::sleep(2 * TRANSFER_TIME_MAX).await;
     assert_eq!(reader.large_responses.permits.available_permits(), LARGE_BUFFERS_MAX);
+}
+
+#[tokio::test(start_paused = true)]
+async fn downloads_use_two_buffers_again_and_free_them_afterwards() {
+    let (snapshot, content) = snapshot_of(36);
+    let reader = FetchReader::default();
+    let mut addresses = BTreeSet::new();
+    for (index, expected) in content[7..].chunks(8 * MIB).enumerate() {
+        let position = (7 + index * 8 * MIB) as u64;
+        let chunk = reader.read_chunk(Arc::clone(&snapshot), position, usize::MAX).await.unwrap();
+        assert!(chunk == expected);
+        addresses.insert(chunk.as_ptr());
+    }
+    assert!(addresses.len() <= LARGE_BUFFERS_MAX, "{addresses:?}");
+    let spare_count = || reader.large_responses.spare_buffers().map(|it| lock(&it).len());
+    assert_eq!(spare_count(), Some(addresses.len()));
+    tokio::time::sleep(2 * REUSE_TIME_MAX).await;
+    assert_eq!(spare_count(), None);
 }
 
 #[tokio::test(start_paused = true)]

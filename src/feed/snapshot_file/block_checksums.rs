@@ -27,8 +27,8 @@ impl BlockChecksums {
     pub(super) fn of_file(file: &File, bytes: u64) -> Result<Self> {
         let mut checksums = Self::EMPTY;
         for position in (0..bytes).step_by(CHUNK_BYTES_MAX) {
-            checksums
-                .append(&read_range(file, position..bytes.min(position + CHUNK_BYTES_MAX as u64))?);
+            let range = position..bytes.min(position + CHUNK_BYTES_MAX as u64);
+            checksums.append(&read_range(file, range, BytesMut::new())?);
         }
         Ok(checksums)
     }
@@ -50,12 +50,17 @@ impl BlockChecksums {
     }
 
     /// Reads a range within the file, and verifies the blocks that it touches. Blocks.
-    pub(super) fn read_verified(&self, file: &File, range: Range<u64>) -> Result<Bytes> {
+    pub(super) fn read_verified(
+        &self,
+        file: &File,
+        range: Range<u64>,
+        buffer: BytesMut,
+    ) -> Result<Bytes> {
         let block_bytes = BLOCK_BYTES as u64;
         let first_block = range.start / block_bytes;
         let start = first_block * block_bytes;
         let end = range.end.next_multiple_of(block_bytes).min(self.whole_file.bytes);
-        let blocks = read_range(file, start..end)?;
+        let blocks = read_range(file, start..end, buffer)?;
         for (number, block) in (first_block..).zip(blocks.chunks(BLOCK_BYTES)) {
             ensure!(
                 crc32c::crc32c_append(self.crc_before(number), block)
@@ -68,8 +73,8 @@ impl BlockChecksums {
     }
 }
 
-fn read_range(file: &File, range: Range<u64>) -> Result<Bytes> {
-    let mut bytes = BytesMut::zeroed((range.end - range.start) as usize);
+fn read_range(file: &File, range: Range<u64>, mut bytes: BytesMut) -> Result<Bytes> {
+    bytes.resize((range.end - range.start) as usize, 0);
     file.read_exact_at(&mut bytes, range.start)
         .with_context(|| format!("it cannot be read at byte {}", range.start))?;
     Ok(bytes.freeze())
