@@ -1,5 +1,7 @@
 //! Reads the committed log for the events that the health of the cluster depends on.
 
+use std::ops::Range;
+
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::feed::PublishedState;
 use crate::feed::metadata_log::MetadataLog;
@@ -13,6 +15,8 @@ use crate::rules::health::RecentEvents;
 const READ_BYTES_MAX: usize = 64 << 20;
 /// How much of that is in memory at once.
 const SLICE_BYTES: usize = 1 << 20;
+/// In a smaller batch, the records of a fencing take less time to note than their origins take to read.
+const FENCING_RECORDS_MIN: Offset = 100;
 
 /// Adds the events between two states of this node. It can block on the disk.
 pub(super) fn read_events(
@@ -30,17 +34,19 @@ pub(super) fn read_events(
         Some(batches)
     });
     for batch in slices.flatten() {
-        events.note_batch(&batch, [&before.image, &after.image], |offset| {
+        let is_requested = |offset| {
             origin_of_record(&after.log, offset).is_some_and(|origin| {
-                !matches!(
-                    origin.source,
-                    ChangeSource::BackgroundTask(
-                        BackgroundTask::SilentBroker
-                            | BackgroundTask::CrashedBroker
-                            | BackgroundTask::Unknown
-                    )
-                )
+                !is_fencing(&origin)
+                    && origin.source != ChangeSource::BackgroundTask(BackgroundTask::Unknown)
             })
+        };
+        let mut fencings = Vec::new();
+        if batch.next_offset() - batch.base_offset() >= FENCING_RECORDS_MIN {
+            fencings = origins_of_batch(&after.log, batch.base_offset()).unwrap_or_default();
+            fencings.retain(|(_, origin)| is_fencing(origin));
+        }
+        events.note_batch(&batch, [&before.image, &after.image], is_requested, |offset| {
+            fencings.iter().any(|(offsets, _)| offsets.contains(&offset))
         });
     }
     events.forget_outdated(&after.image);
@@ -53,12 +59,29 @@ pub(super) fn read_registrant(log: &MetadataLog, offset: Offset) -> Option<Clien
         .then(|| ClientIdentity::new(&origin.principal, &origin.host))
 }
 
+fn is_fencing(origin: &RecordOrigin) -> bool {
+    matches!(
+        origin.source,
+        ChangeSource::BackgroundTask(BackgroundTask::SilentBroker | BackgroundTask::CrashedBroker)
+    )
+}
+
 fn origin_of_record(log: &MetadataLog, offset: Offset) -> Option<RecordOrigin> {
-    let batches = log.history()?.logged(offset, 0).ok()?;
-    let logged_batch = batches.first().filter(|it| it.batch.base_offset() <= offset)?;
+    let mut origins = origins_of_batch(log, offset)?.into_iter();
+    origins.find_map(|(offsets, origin)| offsets.contains(&offset).then_some(origin))
+}
+
+/// The origins in the batch that has this offset, each with the offsets of its records.
+fn origins_of_batch(
+    log: &MetadataLog,
+    offset: Offset,
+) -> Option<Vec<(Range<Offset>, RecordOrigin)>> {
+    let logged_batch = log.history()?.logged(offset, 0).ok()?.into_iter().next()?;
     let mut end_offset = logged_batch.batch.base_offset();
-    logged_batch.origins.iter().find_map(|(count, origin)| {
-        end_offset += i64::from(*count);
-        (offset < end_offset).then(|| origin.clone())
-    })
+    let origins = logged_batch.origins.into_iter().map(|(count, origin)| {
+        let start_offset = end_offset;
+        end_offset += i64::from(count);
+        (start_offset..end_offset, origin)
+    });
+    Some(origins.collect())
 }

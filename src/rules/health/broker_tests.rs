@@ -39,13 +39,17 @@ impl WatchedCluster {
     }
 
     fn commit_batch(&mut self, records: Vec<Record>, is_requested: bool) {
+        self.commit_from(records, is_requested, false);
+    }
+
+    fn commit_from(&mut self, records: Vec<Record>, is_requested: bool, is_fencing: bool) {
         let image = self.cluster.image.clone();
         let version = image.features().metadata_version().unwrap();
         let batch =
             Batch::build(image.end_offset(), 1, self.cluster.now, version, &records).unwrap();
         let events = Arc::make_mut(&mut self.evidence.events);
         self.cluster.write_records(records);
-        events.note_batch(&batch, [&image, &self.cluster.image], |_| is_requested);
+        events.note_batch(&batch, [&image, &self.cluster.image], |_| is_requested, |_| is_fencing);
         events.forget_outdated(&self.cluster.image);
     }
 
@@ -129,6 +133,19 @@ fn leader_that_drops_all_followers_is_named() {
     );
     watched.set_isr(0, &[1, 2, 3], &[]);
     assert_eq!(watched.problems(), []);
+}
+
+#[test]
+fn long_fencing_blames_no_leader_and_its_unclean_elections_count() {
+    let mut watched = WatchedCluster::new();
+    let unclean_election =
+        PartitionChangeRecord { leader: 3, leader_recovery_state: 1, ..isr_change(1, &[3], &[]) };
+    let slice = vec![isr_change(0, &[1], &[2, 3]).into(), unclean_election.into()];
+    watched.commit_from(slice, false, true);
+    watched.cluster.advance_clocks(DROP_AGE_MS_MIN);
+    let names = watched.names();
+    assert!(names.contains(&"unclean_elections t-1".to_owned()), "{names:?}");
+    assert!(!names.iter().any(|name| name.starts_with("isolated_")), "{names:?}");
 }
 
 #[test]

@@ -49,12 +49,13 @@ pub(crate) struct RecentEvents {
 
 impl RecentEvents {
     /// Notes a batch that was committed between two images. `is_requested` tells whether a request caused the record at
-    /// an offset.
+    /// an offset, and `is_fencing` whether that record is known to belong to the fencing of a broker.
     pub(crate) fn note_batch(
         &mut self,
         batch: &Batch,
         images: [&Image; 2],
         is_requested: impl Fn(Offset) -> bool,
+        is_fencing: impl Fn(Offset) -> bool,
     ) {
         if batch.is_control() {
             return;
@@ -64,6 +65,9 @@ impl RecentEvents {
             // A value begins with the version of its frame and the type of its record.
             if raw_record.value.get(1).is_some_and(|kind| RECORD_TYPES.contains(kind))
                 && let Ok(record) = Record::decode(raw_record.value)
+                // No leader drops a follower in a fencing.
+                && !matches!(&record, Record::PartitionChange(change)
+                    if !is_unclean_election(change) && is_fencing(stamp.offset))
             {
                 self.note_record(&record, stamp, images, &is_requested);
             }
@@ -115,8 +119,7 @@ impl RecentEvents {
         // A partition that is newer than the first image began with its replicas in sync.
         let isr_before = before.map_or_else(|| partition.replicas(), |before| before.isr());
         // No other replica can have had more records than the only one.
-        if change.leader >= 0 && change.leader_recovery_state == 1 && partition.replica_count() > 1
-        {
+        if is_unclean_election(change) && partition.replica_count() > 1 {
             if stamp.time - self.last_unclean_time > RECENT_MS {
                 self.unclean_partitions = NamedPartitions::default();
                 self.unclean_partition_ids.clear();
@@ -191,6 +194,10 @@ impl RecentEvents {
         let problem = self.unclean_partitions.to_problem(ProblemKind::UncleanElections);
         problem.filter(|_| now - self.last_unclean_time <= RECENT_MS)
     }
+}
+
+fn is_unclean_election(change: &PartitionChangeRecord) -> bool {
+    change.leader >= 0 && change.leader_recovery_state == 1
 }
 
 /// Whether the broker is active, and its registration has not changed since this record.
