@@ -16,6 +16,7 @@ pub mod snapshot_file;
 pub(crate) mod deletable_file;
 pub mod metadata_log;
 pub mod diverged_brokers;
+pub(crate) mod copied_log_end;
 
 mod foreign_brokers;
 mod stale_state_guard;

@@ -41,8 +41,8 @@ use crate::controller::leader_router::LeaderRouter;
 use crate::controller::move_service::MoveService;
 use crate::controller::quorum_controller::QuorumController;
 use crate::controller::voter_change_origins::VoterChangeOrigins;
-use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
+use crate::feed::{PublishedState, copied_log_end};
 use crate::format::{self, OpenedDirectory};
 use crate::http::{self, HttpServer};
 use crate::ids::{Epoch, Voter};
@@ -287,7 +287,8 @@ fn start_controller(
         Arc::clone(&clock),
         &settings.cluster_id,
         settings.controller_quorum_fetch_timeout_ms,
-    );
+    )
+    .with_copied_log_end(copied_log_end::read(&settings.metadata_log_dir));
     let bootstrap_records = opened_directory.records.clone();
     let core = QuorumController::new(
         Arc::clone(settings),

@@ -23,6 +23,7 @@ mod transfer_quorum;
 pub mod in_place;
 mod remove_controller_role;
 
+pub(crate) use from_kafka::note_followed_copy;
 pub use from_kafka::{check_migration_target, migrate_from_kafka};
 pub use in_place::migrate_in_place;
 pub use remove_controller_role::{RoleRemovalPlan, restore_controller_role};

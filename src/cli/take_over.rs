@@ -139,7 +139,11 @@ async fn finish_migration(settings: Settings, copies: &KafkaQuorumCopies) -> any
         settings.node_id.0,
         copies.next_epoch()
     );
+    let directory = settings.metadata_log_dir.clone();
     migration::migrate_from_kafka(settings, copies).await?;
+    if copies.is_complete {
+        migration::note_followed_copy(&directory, copies)?;
+    }
     print_line(&message)
 }
 

@@ -15,6 +15,7 @@ use super::fetch::{self, FetchContext, FetchError};
 use super::fetch_reader::FetchReader;
 use super::fetch_snapshot;
 use super::foreign_brokers::ForeignBrokers;
+use super::metadata_log::EpochEnd;
 use super::observers::Observers;
 use crate::ids::{BrokerId, DivergedBroker, Epoch, ReplicaState};
 use crate::locks::lock;
@@ -33,6 +34,8 @@ pub struct FetchServer {
     clock: Arc<dyn Clock>,
     cluster_id: Arc<str>,
     fetch_timeout_ms: i64,
+    /// No later record of its epoch was ever committed (`copied_log_end.rs`).
+    copied_log_end: Option<EpochEnd>,
 }
 
 impl FetchServer {
@@ -52,7 +55,13 @@ impl FetchServer {
             clock,
             cluster_id: cluster_id.into(),
             fetch_timeout_ms,
+            copied_log_end: None,
         }
+    }
+
+    /// For the node that has copied the log of Apache's controllers while they ran.
+    pub(crate) fn with_copied_log_end(self, copied_log_end: Option<EpochEnd>) -> Self {
+        Self { copied_log_end, ..self }
     }
 
     /// The id of the cluster.
@@ -153,7 +162,18 @@ impl FetchServer {
         ctx.trust = diverged_brokers.status(replica);
         ctx.awaited_snapshot_end =
             published_state.awaited_snapshots.awaited_end_offset(replica.0, ctx.now);
-        let (decision, error) = fetch::decide_fetch(request, published_state, &ctx);
+        let partition = request.topics.first().and_then(|topic| topic.partitions.first());
+        let (mut decision, error) = fetch::decide_fetch(request, published_state, &ctx);
+        if let FetchDecision::Ahead(_, _, end) = decision
+            && ctx.trust == fetch::DivergenceStatus::NotDiverged
+            && self.copied_log_end == Some(end)
+            && partition.is_some_and(|it| it.last_fetched_epoch == end.epoch)
+            // Otherwise it would get a snapshot.
+            && published_state.log_start() <= end.offset
+        {
+            let ctx = FetchContext { trust: fetch::DivergenceStatus::Admitted, ..ctx };
+            decision = fetch::decide_fetch(request, published_state, &ctx).0;
+        }
         let is_broker = || published_state.image.broker(replica.0).is_some();
         if error.is_none() && !published_state.quorum.leads() && is_broker() {
             self.searching_brokers().insert(replica.0);
@@ -162,7 +182,6 @@ impl FetchServer {
             let cluster_id = request.cluster_id.as_deref().unwrap_or_default();
             self.foreign_brokers.note(replica.0, cluster_id, &published_state.image, ctx.now);
         }
-        let partition = request.topics.first().and_then(|topic| topic.partitions.first());
         let Some(partition) = partition.filter(|_| replica.0.0 >= 0) else {
             return (decision, error);
         };

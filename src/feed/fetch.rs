@@ -8,7 +8,8 @@
 //!
 //! A replica whose log holds records that this log does not, or ends in an unknown epoch, gets no records and no high
 //! watermark. From a high watermark a broker would conclude that topics are deleted, and would mark their replicas as
-//! stray. The replica is remembered in `diverged_brokers.rs`.
+//! stray. The replica is remembered in `diverged_brokers.rs`. Records that it has never applied do not count, and it truncates them
+//! as in Kafka: Apache's leaders also send records that are not committed, so a broker can have some after a migration.
 //!
 //! A broker that is behind skips the states in which it would delete records: see `stale_state_guard.rs`.
 //!
@@ -356,7 +357,11 @@ fn is_ahead_of_quorum(
     let offset = partition.fetch_offset;
     let matches_log = published_state.log.holds(offset, partition.last_fetched_epoch);
     match ctx.trust {
-        DivergenceStatus::NotDiverged => offset > 0 && !matches_log,
+        DivergenceStatus::NotDiverged => {
+            offset > 0
+                && !matches_log
+                && !has_applied_only_common_log(partition, published_state, ctx)
+        }
         // The metadata log was deleted in the same directory, but the data of the topics is still there.
         DivergenceStatus::Blocked => offset == 0 || !matches_log,
         DivergenceStatus::Admitted => {
@@ -365,6 +370,25 @@ fn is_ahead_of_quorum(
                 && sent_high_watermark(partition, ctx)
                     .is_some_and(|high_watermark| high_watermark >= 0)
         }
+    }
+}
+
+/// Whether the replica's high watermark lies in the part of its log that this log has too. Its state is then that of a replica
+/// that is behind. A restarted replica knows no high watermark, and may have applied its whole log before.
+fn has_applied_only_common_log(
+    partition: &FetchPartition,
+    published_state: &PublishedState,
+    ctx: &FetchContext<'_>,
+) -> bool {
+    let last_epoch = partition.last_fetched_epoch;
+    match compare_log_position(published_state, partition.fetch_offset, last_epoch) {
+        // With another epoch, the logs can also differ before that end.
+        Position::Diverging(end) if end.epoch == last_epoch => {
+            last_epoch < published_state.quorum.epoch
+                && sent_high_watermark(partition, ctx)
+                    .is_some_and(|high_watermark| (1..=end.offset).contains(&high_watermark))
+        }
+        _ => false,
     }
 }
 

@@ -150,9 +150,13 @@ class MigrationCluster(StockCluster):
         for server in followers:
             server.process.send_signal(signal.SIGTERM)
         follower.wait_line(f"Stop controller {leader} now")
+        # The leader writes two records a second that cannot be committed. The brokers get them, and the copy does not.
+        follower.process.send_signal(signal.SIGSTOP)
+        time.sleep(1.5)
         for server in followers:
             server.process.wait(TIMEOUT_SECONDS)
         self.controllers[leader].kill()
+        follower.process.send_signal(signal.SIGCONT)
         assert follower.process.wait(TIMEOUT_SECONDS) == 0
         say("all is there when the last one has stopped")
 

@@ -133,7 +133,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("describe", &["rules", "image", "records"]),
     // old_paths: only for the re-exports at released paths, here and in node.
     ("format", &["rules", "records", "files", "old_paths"]),
-    ("feed", &["image", "records"]),
+    ("feed", &["image", "records", "files"]),
     // api: the schemas against which the responses of brokers are checked.
     ("client", &["feed", "api", "security", "image", "records", "files"]),
     // The trait by which the controller asks for replication is the controller's own.

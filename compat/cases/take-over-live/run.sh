@@ -3,4 +3,4 @@
 # stages: offline
 # seconds: 900
 # long: yes
-exec "$PYTHON" "$COMPAT/cases/take-over/story.py" 3
+exec "$PYTHON" "$COMPAT/cases/take-over/story.py" 3 "$(head -n 1 "$COMPAT/older-brokers.txt")"

@@ -46,7 +46,7 @@ def move(controllers: int, version: str | None = None, is_static: bool = True) -
 if __name__ == "__main__":
     if sys.argv[1:] == ["1"]:
         move(1)
-    if sys.argv[1:] == ["3"]:
+    if sys.argv[1] == "3":
         for is_static in (False, True):
             say(f"static voters: {is_static}")
             move(3, is_static=is_static)

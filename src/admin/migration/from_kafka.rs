@@ -1,6 +1,7 @@
 //! `yakt take-over`: makes a data directory for this node from the log of Apache's controllers.
 
 use std::fs;
+use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
@@ -9,6 +10,8 @@ use crate::admin::log_files::import::{
     ImportedLog, replaced_controller_addresses, write_imported_log,
 };
 use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
+use crate::feed::copied_log_end;
+use crate::feed::metadata_log::EpochEnd;
 use crate::files::write_durably;
 use crate::format::directory_locks::LockedDirectory;
 use crate::format::meta_properties::MetaProperties;
@@ -53,4 +56,11 @@ pub async fn migrate_from_kafka(mut settings: Settings, copies: &KafkaQuorumCopi
         replaced_controller_addresses(copies.controllers.iter().cloned(), &settings);
     meta.write(&directory, SystemClock::new().now())?;
     fs::remove_file(&marker).with_context(|| format!("cannot remove {}", marker.display()))
+}
+
+/// Lets brokers truncate what they have after a copy that was followed to its last commit. Directories are no such proof,
+/// because they can be outdated.
+pub(crate) fn note_followed_copy(directory: &Path, copies: &KafkaQuorumCopies) -> Result<()> {
+    let end = copies.best().end;
+    copied_log_end::write(directory, EpochEnd { epoch: end.epoch, offset: end.end_offset })
 }

@@ -7,6 +7,7 @@ use kafka_protocol::messages::fetch_snapshot_request::{
 use kafka_protocol::messages::{BrokerId, TopicName};
 
 use super::*;
+use crate::feed::copied_log_end;
 use crate::feed::metadata_log::tests::test_batch;
 use crate::feed::snapshot_file::{FileChecksum, Snapshot};
 use crate::feed::testing::{CLUSTER, OTHER_ID, follower_state, leader_state, state_with_snapshots};
@@ -175,6 +176,37 @@ async fn diverged_broker_is_tracked_until_logs_match() {
     });
     node.fetch_server.fetch(&request, 17, "CONTROLLER").await.unwrap();
     assert!(diverged_brokers.all().is_empty());
+}
+
+#[tokio::test]
+async fn broker_truncates_what_it_has_after_a_followed_copy() {
+    let directory = tempfile::tempdir().unwrap();
+    let (copy_end, other_end) =
+        (EpochEnd { epoch: 2, offset: 10 }, EpochEnd { epoch: 2, offset: 11 });
+    // The stored end, the version, the broker's last epoch and high watermark, and whether it truncates.
+    for (stored_end, version, last_epoch, high_watermark, truncates) in [
+        (None, 17, 2, -1, false),
+        (Some(copy_end), 17, 2, -1, true),
+        (Some(copy_end), 18, 2, -1, true),
+        (Some(copy_end), 18, 2, 12, false),
+        // The old controllers have run again.
+        (Some(copy_end), 17, 3, -1, false),
+        // This log is not the copy.
+        (Some(other_end), 17, 2, -1, false),
+    ] {
+        stored_end.inspect(|end| copied_log_end::write(directory.path(), *end).unwrap());
+        let node = test_node(state_with_snapshots(leader_state(), &[(2, 10)]));
+        let server = node.fetch_server.with_copied_log_end(copied_log_end::read(directory.path()));
+        let mut request = fetch_request(5, 12, 0);
+        let partition = &mut request.topics[0].partitions[0];
+        (partition.last_fetched_epoch, partition.high_watermark) = (last_epoch, high_watermark);
+        let response = server.fetch(&request, version, "CONTROLLER").await.unwrap();
+        let truncation_offset = response.responses[0].partitions[0].diverging_epoch.end_offset;
+        let blocked_count = server.observers().diverged_brokers().all().len();
+        let expected = if truncates { (10, 0) } else { (-1, 1) };
+        let case = (stored_end, version, last_epoch, high_watermark);
+        assert_eq!((truncation_offset, blocked_count), expected, "{case:?}");
+    }
 }
 
 #[tokio::test]

@@ -423,6 +423,35 @@ fn diverged_broker_gets_no_records() {
 }
 
 #[test]
+fn broker_truncates_records_that_it_has_never_applied() {
+    let params = |offset, last_epoch, high_watermark| FetchParams {
+        offset,
+        last_epoch,
+        high_watermark,
+        ..AT_END
+    };
+    let ahead_text = |end| format!("ahead of {end} 500, error 0 hw -1 leader 3000@5");
+    let truncate_response = "answer, error 0 hw 24 diverging 10@2 leader 3000@5";
+    // A migration takes a snapshot at the end of the copied log.
+    for state in [leader_state(), state_with_snapshots(leader_state(), &[(2, 10)])] {
+        for high_watermark in [1, 10] {
+            assert_decision(&state, params(12, 2, high_watermark), truncate_response);
+        }
+        for high_watermark in [-1, 0, 11, 12] {
+            assert_decision(&state, params(12, 2, high_watermark), &ahead_text("10@2"));
+        }
+        assert_decision(&state, params(15, 3, 8), &ahead_text("10@2"));
+        assert_decision(&state, params(30, 5, 20), &ahead_text("24@5"));
+    }
+    let trimmed_state = state_with_snapshots(leader_state(), &[(4, 12), (4, 16)]);
+    assert_decision(&trimmed_state, params(11, 2, 8), &ahead_text("10@2"));
+    assert_decision_with_status(DivergenceStatus::Blocked, params(12, 2, 8), &ahead_text("10@2"));
+    let ctx = FetchContext { version: 17, ..fetch_context() };
+    let decision = decide(&fetch_request(params(12, 2, 8)), &leader_state(), &ctx);
+    assert_eq!(describe_decision(&decision), ahead_text("10@2"));
+}
+
+#[test]
 fn admitted_broker_truncates_only_at_startup() {
     let params =
         |high_watermark| FetchParams { offset: 12, last_epoch: 2, high_watermark, ..AT_END };
