@@ -47,6 +47,10 @@ const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
 /// to Hello can wait for two syncs. A member that does not answer counts as one that reads only [`OLDEST`].
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// No new format comes into use for this time after a member was removed. A node with a new directory is removed and added again,
+/// and can still run the previous release.
+const REJOIN_TIME_MAX: Duration = Duration::from_secs(60);
+
 /// After this many failed connections in a row a follower reports that to its leader, and logs it.
 const FAILURES_BEFORE_REPORT: u32 = 3;
 
@@ -71,6 +75,9 @@ struct MemberExchanges<'a> {
     /// The leader, if this node follows one, and how often in a row it failed to connect to it.
     leader: Option<u64>,
     failures: u32,
+    /// The other members at the last look, and when one of them was last found missing.
+    members: BTreeSet<u64>,
+    last_removal_at: Option<Instant>,
 }
 
 impl<'a> MemberExchanges<'a> {
@@ -84,13 +91,24 @@ impl<'a> MemberExchanges<'a> {
             peer_formats: BTreeMap::new(),
             leader: None,
             failures: 0,
+            members: BTreeSet::new(),
+            last_removal_at: None,
         }
+    }
+
+    /// The present members other than this node.
+    fn update_members(&mut self) -> BTreeSet<u64> {
+        let members: BTreeSet<u64> = self.identities.other_members().into_iter().collect();
+        if !self.members.is_subset(&members) {
+            self.last_removal_at = Some(Instant::now());
+        }
+        self.members.clone_from(&members);
+        members
     }
 
     /// Sends the request to all members that have answered the previous one.
     fn begin_round(&mut self, leader: Option<u64>) {
-        let (identities, log, members) =
-            (self.identities, self.log, self.identities.other_members());
+        let (identities, log, members) = (self.identities, self.log, self.update_members());
         if std::mem::replace(&mut self.leader, leader) != leader {
             self.failures = count_failed_connections(identities, self.failures, None);
         }
@@ -165,7 +183,7 @@ pub(crate) async fn negotiate_formats(
         time::timeout(EXCHANGE_INTERVAL, exchanges.receive_responses()).await.ok();
         let mut common_format = log_format.supported_formats().newest_format;
         let mut responders = Vec::new();
-        for id in identities.other_members() {
+        for id in exchanges.update_members() {
             let peer_formats = exchanges.peer_formats.get(&id).copied();
             // A member that does not answer may return with the previous release.
             common_format =
@@ -187,7 +205,8 @@ pub(crate) async fn negotiate_formats(
                 }
             }
         }
-        log_format.set_common_format(common_format);
+        let may_rejoin = exchanges.last_removal_at.is_some_and(|it| it.elapsed() < REJOIN_TIME_MAX);
+        log_format.set_common_format(if may_rejoin { OLDEST } else { common_format });
         let voters = identities.other_voters();
         responders.retain(|id| voters.contains(id));
         let can_elect_a_successor = responders.len() > voters.len().div_ceil(2);

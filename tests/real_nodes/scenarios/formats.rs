@@ -54,6 +54,34 @@ fn log_format_upgrades_once_all_nodes_support_it() {
     });
 }
 
+/// A leader does the same with a node that has a new directory.
+#[test]
+fn node_of_the_old_release_is_removed_and_added_again() {
+    simulate(Setup::voters(3), async |cluster| {
+        for id in [1, 2] {
+            cluster.edit_node(Host(id), |node| node.adjust = NEW);
+        }
+        cluster.form_quorum().await;
+        let remove_old_node = async || {
+            assert_eq!(cluster.remove_voter(cluster.wait_for_leader().await.0, Host(3)).await, 0);
+            cluster.wait_for_voters(&[Host(1), Host(2)]).await;
+        };
+        let is_new_format_written = async |pause_ms| {
+            sleep_ms(pause_ms).await;
+            cluster.write(cluster.wait_for_leader().await.0, 1).await;
+            !world::logged_lines("is the first with log format 4").is_empty()
+        };
+        sleep_ms(NEGOTIATION_MS).await;
+        remove_old_node().await;
+        assert!(!is_new_format_written(2 * NEGOTIATION_MS).await);
+        cluster.add_voter(cluster.wait_for_leader().await.0, Host(3)).await.unwrap();
+        write_to_all(cluster).await;
+
+        remove_old_node().await;
+        assert!(is_new_format_written(60_000 + 2 * NEGOTIATION_MS).await);
+    });
+}
+
 /// Forms a quorum that writes the new format.
 async fn form_upgraded_quorum(cluster: &Cluster) -> (Host, Epoch) {
     for host in cluster.hosts() {
