@@ -6,12 +6,13 @@ import shutil
 import signal
 import subprocess
 import time
+from pathlib import Path
 
 from harness import clients, ports
 from harness.node import YAKT, run_yakt
 from harness.process import Process
 from harness.progress import TIMEOUT_SECONDS, note, say, until
-from harness.stock import JAVA, Server, StockCluster, directory_id, environment_of, format_with_kafka
+from harness.stock import FORBIDDEN, JAVA, Server, StockCluster, directory_id, environment_of, format_with_kafka
 
 REGISTERED = "Successfully registered broker"
 
@@ -147,18 +148,31 @@ class MigrationCluster(StockCluster):
         follower.start()
         leader = self.wait_for_leader()
         followers = [server for id, server in self.controllers.items() if id != leader]
+        # On a busy host a graceful stop closes the port so late that the leader resigns first, and take-over refuses the copy.
         for server in followers:
-            server.process.send_signal(signal.SIGTERM)
+            server.kill()
         follower.wait_line(f"Stop controller {leader} now")
         # The leader writes two records a second that cannot be committed. The brokers get them, and the copy does not.
         follower.process.send_signal(signal.SIGSTOP)
         time.sleep(1.5)
-        for server in followers:
-            server.process.wait(TIMEOUT_SECONDS)
         self.controllers[leader].kill()
         follower.process.send_signal(signal.SIGCONT)
         assert follower.process.wait(TIMEOUT_SECONDS) == 0
         say("all is there when the last one has stopped")
+
+    def check_brokers(self) -> None:
+        """After take-over --follow, a broker may truncate its metadata log to the end of the copy."""
+        end_file = next(Path(self.folder).glob("yakt-*/copied-log-end"), None)
+        if end_file is None:
+            return super().check_brokers()
+        truncation = f"Truncated to offset {end_file.read_text().split()[1]} "
+        for server in self.brokers.values():
+            for line in Path(server.log).read_text(errors="replace").splitlines():
+                if FORBIDDEN.search(line) and truncation not in line:
+                    raise SystemExit(f"{server.name} said: {line}")
+        for server in [*self.brokers.values(), *self.controllers.values()]:
+            if server.is_started():
+                server.check_alive()
 
     def hand_back(self, ids: tuple[int, ...] = (4001, 4002, 4003)) -> None:
         """Back again while all runs: Apache's controllers follow and get the quorum. Brokers only know YAKt's address."""
