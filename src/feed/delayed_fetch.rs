@@ -162,18 +162,8 @@ impl FetchServer {
         ctx.trust = diverged_brokers.status(replica);
         ctx.awaited_snapshot_end =
             published_state.awaited_snapshots.awaited_end_offset(replica.0, ctx.now);
-        let partition = request.topics.first().and_then(|topic| topic.partitions.first());
-        let (mut decision, error) = fetch::decide_fetch(request, published_state, &ctx);
-        if let FetchDecision::Ahead(_, _, end) = decision
-            && ctx.trust == fetch::DivergenceStatus::NotDiverged
-            && self.copied_log_end == Some(end)
-            && partition.is_some_and(|it| it.last_fetched_epoch == end.epoch)
-            // Otherwise it would get a snapshot.
-            && published_state.log_start() <= end.offset
-        {
-            let ctx = FetchContext { trust: fetch::DivergenceStatus::Admitted, ..ctx };
-            decision = fetch::decide_fetch(request, published_state, &ctx).0;
-        }
+        let (decision, error) =
+            fetch::decide_fetch(request, published_state, &ctx, self.copied_log_end);
         let is_broker = || published_state.image.broker(replica.0).is_some();
         if error.is_none() && !published_state.quorum.leads() && is_broker() {
             self.searching_brokers().insert(replica.0);
@@ -182,6 +172,7 @@ impl FetchServer {
             let cluster_id = request.cluster_id.as_deref().unwrap_or_default();
             self.foreign_brokers.note(replica.0, cluster_id, &published_state.image, ctx.now);
         }
+        let partition = request.topics.first().and_then(|topic| topic.partitions.first());
         let Some(partition) = partition.filter(|_| replica.0.0 >= 0) else {
             return (decision, error);
         };

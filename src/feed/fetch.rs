@@ -155,14 +155,15 @@ pub fn decide(
     published_state: &PublishedState,
     ctx: &FetchContext<'_>,
 ) -> FetchDecision {
-    decide_fetch(request, published_state, ctx).0
+    decide_fetch(request, published_state, ctx, None).0
 }
 
-/// The decision, and the error if its response refuses the sender.
+/// The decision, and the error if its response refuses the sender. `copied_log_end.rs` describes the last argument.
 pub(super) fn decide_fetch(
     request: &FetchRequest,
     published_state: &PublishedState,
     ctx: &FetchContext<'_>,
+    copied_log_end: Option<EpochEnd>,
 ) -> (FetchDecision, Option<FetchError>) {
     let refuse = |error| (FetchDecision::Answer(top_level_error(error)), Some(error));
     if request
@@ -197,7 +198,7 @@ pub(super) fn decide_fetch(
         let error = FetchError::ControllerId;
         return (FetchDecision::Hold(top_level_error(error), wait_ms.min(HOLD_MS)), Some(error));
     }
-    (decide_fetch_by_position(request, partition, responses, wait_ms), None)
+    (decide_fetch_by_position(request, partition, responses, wait_ms, copied_log_end), None)
 }
 
 /// Decides a well-formed request by the epoch and the log position of its sender.
@@ -206,6 +207,7 @@ fn decide_fetch_by_position(
     partition: &FetchPartition,
     responses: FetchResponses<'_>,
     wait_ms: i64,
+    copied_log_end: Option<EpochEnd>,
 ) -> FetchDecision {
     let FetchResponses { published_state, ctx } = responses;
     let requester = replica(request, ctx.version).0;
@@ -228,7 +230,7 @@ fn decide_fetch_by_position(
             return FetchDecision::Hold(responses.error_response(error), wait_ms.min(hold_ms));
         }
     }
-    if requester.0 >= 0 && is_ahead_of_quorum(partition, published_state, ctx) {
+    if requester.0 >= 0 && is_ahead_of_quorum(partition, published_state, ctx, copied_log_end) {
         return FetchDecision::Ahead(
             responses.empty_response(),
             wait_ms.min(HOLD_MS),
@@ -353,6 +355,7 @@ fn is_ahead_of_quorum(
     partition: &FetchPartition,
     published_state: &PublishedState,
     ctx: &FetchContext<'_>,
+    copied_log_end: Option<EpochEnd>,
 ) -> bool {
     let offset = partition.fetch_offset;
     let matches_log = published_state.log.holds(offset, partition.last_fetched_epoch);
@@ -360,7 +363,7 @@ fn is_ahead_of_quorum(
         DivergenceStatus::NotDiverged => {
             offset > 0
                 && !matches_log
-                && !has_applied_only_common_log(partition, published_state, ctx)
+                && !has_applied_only_common_log(partition, published_state, ctx, copied_log_end)
         }
         // The metadata log was deleted in the same directory, but the data of the topics is still there.
         DivergenceStatus::Blocked => offset == 0 || !matches_log,
@@ -373,20 +376,23 @@ fn is_ahead_of_quorum(
     }
 }
 
-/// Whether the replica's high watermark lies in the part of its log that this log has too. Its state is then that of a replica
-/// that is behind. A restarted replica knows no high watermark, and may have applied its whole log before.
+/// Whether the replica has applied only the part of its log that this log has too. Its state is then that of a replica that is behind.
 fn has_applied_only_common_log(
     partition: &FetchPartition,
     published_state: &PublishedState,
     ctx: &FetchContext<'_>,
+    copied_log_end: Option<EpochEnd>,
 ) -> bool {
     let last_epoch = partition.last_fetched_epoch;
     match compare_log_position(published_state, partition.fetch_offset, last_epoch) {
         // With another epoch, the logs can also differ before that end.
         Position::Diverging(end) if end.epoch == last_epoch => {
             last_epoch < published_state.quorum.epoch
-                && sent_high_watermark(partition, ctx)
-                    .is_some_and(|high_watermark| (1..=end.offset).contains(&high_watermark))
+                && match sent_high_watermark(partition, ctx) {
+                    Some(high_watermark @ 0..) => (1..=end.offset).contains(&high_watermark),
+                    // An older or a restarted replica may have applied every record that was ever committed.
+                    _ => copied_log_end == Some(end),
+                }
         }
         _ => false,
     }
