@@ -1,5 +1,6 @@
 //! Reads the committed log for the events that the health of the cluster depends on.
 
+use std::cell::LazyCell;
 use std::ops::Range;
 
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
@@ -40,13 +41,14 @@ pub(super) fn read_events(
                     && origin.source != ChangeSource::BackgroundTask(BackgroundTask::Unknown)
             })
         };
-        let mut fencings = Vec::new();
-        if batch.next_offset() - batch.base_offset() >= FENCING_RECORDS_MIN {
-            fencings = origins_of_batch(&after.log, batch.base_offset()).unwrap_or_default();
-            fencings.retain(|(_, origin)| is_fencing(origin));
-        }
+        let is_large = batch.next_offset() - batch.base_offset() >= FENCING_RECORDS_MIN;
+        let fencings = LazyCell::new(|| {
+            let mut origins = origins_of_batch(&after.log, batch.base_offset()).unwrap_or_default();
+            origins.retain(|(_, origin)| is_fencing(origin));
+            origins
+        });
         events.note_batch(&batch, [&before.image, &after.image], is_requested, |offset| {
-            fencings.iter().any(|(offsets, _)| offsets.contains(&offset))
+            is_large && fencings.iter().any(|(offsets, _)| offsets.contains(&offset))
         });
     }
     events.forget_outdated(&after.image);
