@@ -26,7 +26,7 @@ use super::log::raft_log_storage::RaftLog;
 use super::membership::add_remove_voters::VoterManager;
 use super::membership::detect_quorum_shutdown::QuorumShutdown;
 use super::membership::observers::{FetchedDataSink, ObserverFeed};
-use super::membership::peer_status_exchange;
+use super::membership::status_request;
 use super::openraft_types::{TypeConfig, Vote, log_term};
 use super::peers::identity_check::PeerIdentities;
 use super::peers::replication_receiver::ReplicationReceiver;
@@ -260,9 +260,9 @@ impl PeerServer {
             (local_id, local_formats),
         );
         self.log.log_format().log_incompatibility(from, problem.as_deref());
-        peer_status_exchange::read_status(&self.identities, &self.log, header.from, input, None)?;
+        status_request::read_status(&self.identities, &self.log, header.from, input, None)?;
         Ok(self.acceptance_response(|out| {
-            peer_status_exchange::write_status(&self.identities, &self.log, header.from, out);
+            status_request::write_status(&self.identities, &self.log, header.from, out);
         }))
     }
 

@@ -30,7 +30,9 @@ use super::log::{deleted_directory_check, raft_log_storage};
 use super::membership::add_remove_voters::VoterManager;
 use super::membership::driver::MembershipDriver;
 use super::membership::observers::ObserverFeed;
-use super::membership::{peer_comparison, peer_status_exchange, quorum_bootstrap, skip_used_terms};
+use super::membership::{
+    older_copy_check, peer_comparison, peer_status_exchange, quorum_bootstrap, skip_used_terms,
+};
 use super::openraft_types::{TypeConfig, raft_node_id};
 use super::peer_server::PeerServer;
 use super::peers::configured_addresses;
@@ -275,7 +277,7 @@ impl RaftEnvironment {
                 self.settings.metadata_log_dir.display()
             );
         }
-        peer_status_exchange::begin_startup_check(&self.identities, &self.store.log);
+        older_copy_check::begin_startup_check(&self.identities, &self.store.log);
         Ok(())
     }
 
@@ -359,7 +361,7 @@ impl RaftEnvironment {
         let (fault, identities) = (&self.fault_handler, || self.identities.clone());
         let names_task = watch_host_names(identities(), Arc::clone(&self.settings));
         let hard_state_task =
-            peer_status_exchange::check_own_hard_state(identities(), self.store.log.clone());
+            older_copy_check::check_own_hard_state(identities(), self.store.log.clone());
         let file_task = self.hard_states_file.clone().write_periodically();
         let directory = self.settings.metadata_log_dir.clone();
         let directory_task = deleted_directory_check::watch_directory(directory, fault.clone());

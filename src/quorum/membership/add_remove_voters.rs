@@ -18,8 +18,8 @@ use openraft::Raft;
 use tokio::time;
 
 use super::membership_change::{MembershipChanges, has_voter, unchanged_voters_error};
-use super::peer_status_exchange::{self, REQUEST_TIMEOUT};
 use super::repairs::{MemberReport, MembershipRepair, needed_repairs};
+use super::status_request::{self, REQUEST_TIMEOUT};
 use crate::ids::{BrokerId, Endpoint, Uuid, Voter};
 use crate::locks::lock;
 use crate::quorum::apply::state_machine::StateMachine;
@@ -191,14 +191,8 @@ impl VoterManager {
             !hello.is_some_and(|hello| hello.is_only_voter),
             "it has a quorum of its own: format it with --no-initial-controllers to join this one"
         );
-        peer_status_exchange::check_can_follow(
-            &self.identities,
-            &self.log,
-            &mut connection,
-            id,
-            member,
-        )
-        .await
+        status_request::check_can_follow(&self.identities, &self.log, &mut connection, id, member)
+            .await
     }
 
     /// Carries out the repairs of `repairs.rs` whenever this node leads.

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use futures::future::{join, join_all};
 use tokio::time::Instant;
 
-use super::peer_status_exchange;
+use super::status_request;
 use crate::ids::{BrokerId, Voter};
 use crate::quorum::bootstrap_rule::{BootstrapObstacle, VoterState, may_begin};
 use crate::quorum::encoding::peer_messages::{HelloResponse, PeerStatus, ReplicaKey};
@@ -102,8 +102,7 @@ async fn query_voter(
         }
         let is_empty = hello.is_some_and(|hello| hello.is_empty);
         if let Some(log) = log.filter(|_| is_empty) {
-            peer_status_exchange::request_formats(identities, log, &mut connection, id, member)
-                .await?;
+            status_request::request_formats(identities, log, &mut connection, id, member).await?;
         }
         let is_formatted = is_empty && identities.divergence().is_formatted(id);
         Ok(VoterResponse { peer_reply, hello, is_formatted })

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
 
 use super::machine::ServerSurvey;
-use super::peer_status_exchange::request_formats;
+use super::status_request::request_formats;
 use crate::ids::Endpoint;
 use crate::observations::quorum_observation::PeerContact;
 use crate::quorum::divergence::QuorumStanding;
