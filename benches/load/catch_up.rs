@@ -15,8 +15,8 @@ use tokio::time::sleep;
 
 use crate::observer::{Observer, next_batch};
 
-/// Its id among the replicas; no other observer has it.
-const REPLICA: i32 = 500;
+/// The id of the first cold observer among the replicas.
+pub(crate) const FIRST_REPLICA: i32 = 500;
 
 /// What a cold observer was given, and how fast.
 #[derive(Clone, Copy, Debug, Default)]
@@ -43,10 +43,11 @@ impl Transfer {
 pub(crate) async fn fetch_whole_log(
     address: &str,
     cluster_id: &str,
+    replica_id: i32,
     bytes_max: i32,
     round_trip: Option<Duration>,
 ) -> Result<CatchUpStats> {
-    let mut observer = Observer::connect(address, cluster_id, REPLICA, bytes_max).await?;
+    let mut observer = Observer::connect(address, cluster_id, replica_id, bytes_max).await?;
     let mut stats = CatchUpStats::default();
     let mut start = Instant::now();
     loop {
@@ -95,7 +96,7 @@ async fn download_snapshot(
             .with_partitions(vec![partition]);
         let request = FetchSnapshotRequest::default()
             .with_cluster_id(Some(observer.cluster_id.clone()))
-            .with_replica_id(BrokerId(REPLICA))
+            .with_replica_id(BrokerId(observer.replica_id))
             .with_max_bytes(observer.bytes_max)
             .with_topics(vec![topic]);
         OptionFuture::from(round_trip.map(sleep)).await;

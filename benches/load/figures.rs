@@ -123,6 +123,8 @@ pub(crate) static TABLE: &[Figure] = &[
     Figure::higher_is_better("catch_up.snapshot", "1,000,000 partitions: a new broker reads the snapshot, 1 MiB a fetch, MB per second", 0),
     Figure::higher_is_better("catch_up.snapshot.big", "1,000,000 partitions: a new broker reads the snapshot, 8 MiB a fetch, MB per second", 0),
     Figure::higher_is_better("catch_up.snapshot.far", "1,000,000 partitions: a new broker reads the snapshot, 8 MiB a fetch and a round trip of 50 ms, MB per second", 0),
+    Figure::lower_is_better("catch_up.log.rss", "100,000 partitions: peak growth of memory while 1,000 brokers read the log, 8 MiB a fetch, MB", 0),
+    Figure::lower_is_better("catch_up.snapshot.rss", "1,000,000 partitions: peak growth of memory while 1,000 brokers read the snapshot, 8 MiB a fetch, MB", 0),
     Figure::lower_is_better("past.one", "1,000,000 partitions: a state in the middle of the history, ms", 0),
     Figure::lower_is_better("past.one.rss", "1,000,000 partitions: peak growth of memory for that state, MB", 0),
     Figure::lower_is_better("past.several", "1,000,000 partitions: 8 more past states at once, until the last response, ms", 0),

@@ -27,7 +27,7 @@ const BATCH_HEADER_BYTES: usize = 61;
 /// An observer. It is asked by [`Self::send_fetch`], and answers in its own time.
 pub(crate) struct Observer {
     pub(crate) client: Client,
-    replica_id: i32,
+    pub(crate) replica_id: i32,
     pub(crate) cluster_id: StrBytes,
     /// The term of the controller that it follows.
     pub(crate) epoch: i32,

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use futures::future::try_join_all;
 use testkit::client::Client;
 use testkit::cluster::{Cluster, Environment, Subject};
 
 use super::BROKERS;
 use super::load::Bench;
 use super::topics::{CREATE_ONE_TOPIC, Create};
-use crate::catch_up::fetch_whole_log;
+use crate::catch_up::{FIRST_REPLICA, fetch_whole_log};
 use crate::closed_loop::{LoadConfig, run_load};
 use crate::fake_brokers::start_with_brokers;
 use crate::observer::MAX_BYTES;
@@ -32,6 +33,12 @@ const SETTLE_DELAY: Duration = Duration::from_secs(3);
 const BIG_BYTES: i32 = 8 * MAX_BYTES;
 /// That of a distant broker.
 const ROUND_TRIP: Duration = Duration::from_millis(50);
+/// So many brokers download the metadata together.
+const DOWNLOAD_COUNT: u32 = 1_000;
+/// They begin one after the other, so that they are at different positions and share few buffers.
+const DOWNLOAD_START_INTERVAL: Duration = Duration::from_millis(2);
+/// The memory is read so many times during their downloads, once in each round trip.
+const MEMORY_SAMPLES_MAX: u32 = 120;
 
 /// For those who only want them filled: a machine that is busy with it keeps heartbeats waiting.
 pub(super) const LONG_SESSION_TIMEOUT: &str = "broker.session.timeout.ms=60000\n";
@@ -116,13 +123,43 @@ async fn measure_catch_up(
     let readers =
         [("", MAX_BYTES, None), (".big", BIG_BYTES, None), (".far", BIG_BYTES, Some(ROUND_TRIP))];
     for (suffix, bytes_max, round_trip) in readers.repeat(3) {
-        let stats =
-            fetch_whole_log(&cluster.nodes[0].address, &cluster.id, bytes_max, round_trip).await?;
+        let stats = fetch_whole_log(
+            &cluster.nodes[0].address,
+            &cluster.id,
+            FIRST_REPLICA,
+            bytes_max,
+            round_trip,
+        )
+        .await?;
         let transfer =
             if partitions == LOG_PARTITIONS { stats.log_transfer } else { stats.snapshot_transfer };
         results.record(subject, &format!("catch_up.{source}{suffix}"), transfer.mb_per_second());
     }
+    // The resident memory of a JVM shows the size of its heap, and not what is in use.
+    if subject == Subject::Yakt {
+        let growth_mb = measure_memory_of_downloads(cluster).await?;
+        results.record(subject, &format!("catch_up.{source}.rss"), growth_mb);
+    }
     Ok(())
+}
+
+/// The peak growth of resident memory in MB, while many distant brokers ask for large responses.
+async fn measure_memory_of_downloads(cluster: &Cluster<'_>) -> Result<f64> {
+    let node = &cluster.nodes[0];
+    let before_mb = process::resident_mb(node.pid());
+    let downloads = (0..DOWNLOAD_COUNT).zip(FIRST_REPLICA..).map(|(index, id)| async move {
+        tokio::time::sleep(DOWNLOAD_START_INTERVAL * index).await;
+        fetch_whole_log(&node.address, &cluster.id, id, BIG_BYTES, Some(ROUND_TRIP)).await
+    });
+    let (mut downloads, mut peak_mb) = (try_join_all(downloads), before_mb);
+    for _ in 0..MEMORY_SAMPLES_MAX {
+        let outcome = tokio::time::timeout(ROUND_TRIP, &mut downloads).await;
+        peak_mb = peak_mb.max(process::resident_mb(node.pid()));
+        if outcome.ok().transpose()?.is_some() {
+            break;
+        }
+    }
+    Ok(peak_mb - before_mb)
 }
 
 /// Creates so many partitions in an empty cluster, and returns how long that took.

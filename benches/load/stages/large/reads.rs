@@ -16,7 +16,7 @@ use testkit::process::Process;
 
 use super::LargeCluster;
 use crate::canary::{self, Canary};
-use crate::catch_up::fetch_whole_log;
+use crate::catch_up::{FIRST_REPLICA, fetch_whole_log};
 use crate::http_reader::HttpReader;
 use crate::kafka_reader::KafkaReader;
 use crate::observer::MAX_BYTES;
@@ -111,7 +111,9 @@ async fn measure_read(
         Read::Watch => Watcher::connect(&node.http_address).await.map(|_| None),
         Read::Kafka(frame) => kafka_reader.send(frame).await.map(Some),
         Read::CatchUp => {
-            let stats = fetch_whole_log(&node.address, &node.cluster.id, MAX_BYTES, None).await?;
+            let stats =
+                fetch_whole_log(&node.address, &node.cluster.id, FIRST_REPLICA, MAX_BYTES, None)
+                    .await?;
             Ok(Some(stats.snapshot_transfer.size_bytes + stats.log_transfer.size_bytes))
         }
         Read::Command(arguments) => {
