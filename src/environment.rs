@@ -4,6 +4,7 @@
 //! These are the seams of the simulation (`tests/real_nodes`). The product uses [`system`] directly. In the library's tests, each
 //! item first checks whether its caller runs on a simulated host. The simulation fails if a node spawns a task in another way.
 
+pub(crate) mod allocator;
 pub(crate) mod system;
 
 #[cfg(test)]

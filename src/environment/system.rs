@@ -13,9 +13,22 @@ use rustix::net::sockopt;
 pub(crate) use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
-pub(crate) use tokio::task::{spawn, spawn_blocking};
+pub(crate) use tokio::task::spawn;
+
+use super::allocator::reclaim_freed_memory;
 
 pub(crate) type ThreadHandle = thread::JoinHandle<()>;
+
+/// Runs `work` on a blocking thread of the current runtime.
+pub(crate) fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
+    tokio::task::spawn_blocking(|| {
+        // Other threads have freed the earlier results of this one.
+        reclaim_freed_memory();
+        work()
+    })
+}
 
 /// Runs `work` on a blocking thread of this runtime.
 pub(crate) fn spawn_blocking_on<T: Send + 'static>(

@@ -7,7 +7,7 @@
 //! * Large responses begin a few at a time, so that Raft's tasks do not queue behind a thousand of them.
 //!
 //! These responses have at most 1 MiB, and none is read before it is requested. With a thousand downloads most such reads are
-//! wasted, and the allocator keeps their memory. `large_responses.rs` has two further buffers for brokers that ask for more.
+//! wasted. `large_responses.rs` has two further buffers for brokers that ask for more.
 //!
 //! Controllers get their snapshots and entries another way, and need nothing of these limits.
 
@@ -24,6 +24,7 @@ use self::large_responses::{DownloadSource, LARGE_RESPONSE_BYTES_MAX, LargeRespo
 use super::fetch::FETCH_BYTES_MAX;
 use super::metadata_log::{self, MetadataLog};
 use super::snapshot_file::{BLOCK_BYTES, CHUNK_BYTES_MAX, Snapshot};
+use crate::environment::allocator::reclaim_freed_memory;
 use crate::environment::spawn_blocking;
 use crate::ids::Offset;
 use crate::locks::lock;
@@ -200,6 +201,8 @@ impl FetchReader {
         if let Some(shared_batches) = self.find_batches(key, log) {
             return Ok(shared_batches);
         }
+        // The last connection that sends a shared buffer frees it, on any worker thread.
+        reclaim_freed_memory();
         Ok(match self.try_reserve(total_bytes(&batches)) {
             Some(permit) => self.share_batches(key, &batches, permit),
             None => JoinedBatches::of(&log.slice(offset, SMALL_READ_BYTES)?),

@@ -120,6 +120,7 @@ async fn measure_catch_up(
         MAIN_PARTITIONS => "snapshot",
         _ => return Ok(()),
     };
+    let before_mb = process::resident_mb(cluster.nodes[0].pid());
     let readers =
         [("", MAX_BYTES, None), (".big", BIG_BYTES, None), (".far", BIG_BYTES, Some(ROUND_TRIP))];
     for (suffix, bytes_max, round_trip) in readers.repeat(3) {
@@ -137,21 +138,20 @@ async fn measure_catch_up(
     }
     // The resident memory of a JVM shows the size of its heap, and not what is in use.
     if subject == Subject::Yakt {
-        let growth_mb = measure_memory_of_downloads(cluster).await?;
+        let growth_mb = measure_memory_of_downloads(cluster).await? - before_mb;
         results.record(subject, &format!("catch_up.{source}.rss"), growth_mb);
     }
     Ok(())
 }
 
-/// The peak growth of resident memory in MB, while many distant brokers ask for large responses.
+/// The peak of resident memory in MB, while many distant brokers ask for large responses.
 async fn measure_memory_of_downloads(cluster: &Cluster<'_>) -> Result<f64> {
     let node = &cluster.nodes[0];
-    let before_mb = process::resident_mb(node.pid());
     let downloads = (0..DOWNLOAD_COUNT).zip(FIRST_REPLICA..).map(|(index, id)| async move {
         tokio::time::sleep(DOWNLOAD_START_INTERVAL * index).await;
         fetch_whole_log(&node.address, &cluster.id, id, BIG_BYTES, Some(ROUND_TRIP)).await
     });
-    let (mut downloads, mut peak_mb) = (try_join_all(downloads), before_mb);
+    let (mut downloads, mut peak_mb) = (try_join_all(downloads), f64::NAN);
     for _ in 0..MEMORY_SAMPLES_MAX {
         let outcome = tokio::time::timeout(ROUND_TRIP, &mut downloads).await;
         peak_mb = peak_mb.max(process::resident_mb(node.pid()));
@@ -159,7 +159,7 @@ async fn measure_memory_of_downloads(cluster: &Cluster<'_>) -> Result<f64> {
             break;
         }
     }
-    Ok(peak_mb - before_mb)
+    Ok(peak_mb)
 }
 
 /// Creates so many partitions in an empty cluster, and returns how long that took.

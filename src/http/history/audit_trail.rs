@@ -19,6 +19,7 @@ use super::previous_values::PreviousValues;
 use super::state_at::PastStates;
 use super::work_queue::WorkQueue;
 use crate::describe::ChangeDescription;
+use crate::environment::spawn_blocking;
 use crate::http::HttpContext;
 use crate::http::csv_format::{AUDIT, CsvRequested};
 use crate::http::extractors::{CheckedExtractor, KnownHost, parse_flag};
@@ -226,7 +227,7 @@ fn warn_of_deleted_history(
 async fn read_log<T: Send + 'static>(
     read: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> Result<T, HttpError> {
-    let result = tokio::task::spawn_blocking(read).await.map_err(anyhow::Error::from).flatten();
+    let result = spawn_blocking(read).await.map_err(anyhow::Error::from).flatten();
     result.map_err(|error| {
         tracing::error!("the log cannot be read: {error:#}");
         refusal::internal().into()

@@ -15,6 +15,7 @@ use utoipa::ToSchema;
 use super::dry_run::DryRun;
 use super::json_views;
 use super::json_views::{EndpointJson, FeatureJson};
+use crate::environment::spawn_blocking;
 use crate::features;
 use crate::feed::PublishedState;
 use crate::feed::snapshot_file::{Snapshot, SnapshotId};
@@ -354,7 +355,7 @@ pub(crate) async fn download_snapshot(
 /// The end of the state in a snapshot. A client that loads the snapshot continues from there.
 async fn snapshot_end_stamp(snapshot: &Arc<Snapshot>) -> Result<Stamp, HttpError> {
     let file = Arc::clone(snapshot);
-    let read_task = tokio::task::spawn_blocking(move || file.head());
+    let read_task = spawn_blocking(move || file.head());
     match read_task.await.map_err(anyhow::Error::from).flatten() {
         Ok(head) => {
             Ok(Stamp { offset: snapshot.id().end_offset, time: head.last_contained_log_time })
@@ -373,7 +374,7 @@ fn find_snapshot(state: &PublishedState, id: SnapshotId) -> Option<&Arc<Snapshot
 /// The file in chunks. Each is read on a blocking thread after the previous one was taken.
 fn stream_chunks(snapshot: Arc<Snapshot>) -> impl futures::Stream<Item = io::Result<Bytes>> {
     futures::stream::try_unfold((snapshot, 0), async |(snapshot, position)| {
-        let read_task = tokio::task::spawn_blocking(move || {
+        let read_task = spawn_blocking(move || {
             let chunk = snapshot.read_at(position, CHUNK_BYTES);
             (snapshot, chunk)
         });

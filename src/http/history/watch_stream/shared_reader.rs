@@ -11,6 +11,7 @@ use serde::Serialize;
 use tokio::sync::{Mutex, watch as watch_channel};
 
 use super::{EventIds, encode_event};
+use crate::environment::spawn_blocking;
 use crate::feed::PublishedState;
 use crate::feed::record_origin::LoggedBatch;
 use crate::http::HttpContext;
@@ -185,7 +186,7 @@ impl RenderedLogPart {
         let log = Arc::clone(log);
         let read_batches =
             move || log.read_batches_with_limit(from, log.end_offset(), UPDATE_BYTES);
-        let batches = tokio::task::spawn_blocking(read_batches).await??;
+        let batches = spawn_blocking(read_batches).await??;
         ensure!(!batches.is_empty(), "the log from offset {from} on is not available");
         *self = Self { start_offset: from, batches, texts_by_filter: Vec::new() };
         Ok(())
