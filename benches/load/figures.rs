@@ -222,6 +222,7 @@ pub(crate) static TABLE: &[Figure] = &[
     Figure::without_preference("policy.list.p50", "CreateTopics while that list is requested without a pause, 1 in flight: p50, times that without it", 2),
     Figure::without_preference("policy.list.p99", "The same, p99", 2),
     Figure::without_preference("power_loss.100k", "100,000 offline partitions: from the return of their brokers until all are compared and elected, s", 1),
+    Figure::lower_is_better("power_loss.100k.rss", "100,000 offline partitions: peak of resident memory until then, MB", 0),
     Figure::without_preference("can_stop.1", "can-stop for one of 1,000 brokers with 1,000,000 partitions, with the wait for heartbeats, ms", 0),
     Figure::without_preference("can_stop.333", "The same for 333 of the brokers, ms", 0),
     Figure::without_preference("can_stop.create.p50", "CreateTopics while the latter is repeated, 1 in flight: p50, times that without it", 2),

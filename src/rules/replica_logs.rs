@@ -89,7 +89,8 @@ struct BrokerAnswers {
     retry_at: Ticks,
     /// Why the broker cannot be queried for some partition.
     unavailability: Option<Arc<str>>,
-    partitions: BTreeMap<PartitionKey, StoredAnswer>,
+    /// Each response leads to a copy of this map, while elections and the health still read earlier ones. All share the unchanged answers.
+    partitions: BTreeMap<PartitionKey, Arc<StoredAnswer>>,
 }
 
 /// What one process of a broker has answered for one partition.
@@ -98,7 +99,7 @@ pub(crate) struct StoredAnswer {
     leader_epoch: Epoch,
     pub(crate) log: Option<ReplicaLog>,
     /// The last answer of an earlier process.
-    earlier_log: Option<ReplicaLog>,
+    earlier_log: Option<Box<ReplicaLog>>,
     /// Why the last query has failed, and since when queries have failed.
     pub(crate) failure: Option<(QueryFailure, Ticks)>,
     pub(crate) first_result_at: Ticks,
@@ -184,7 +185,9 @@ impl ReplicaLogs {
             earlier.map(|old| Arc::unwrap_or_clone(old).partitions).unwrap_or_default();
         partitions.retain(|(topic_id, index), stored| {
             if has_restarted {
-                stored.earlier_log = stored.log.take().or_else(|| stored.earlier_log.take());
+                let stored = Arc::make_mut(stored);
+                stored.earlier_log =
+                    stored.log.take().map(Box::new).or_else(|| stored.earlier_log.take());
                 stored.failure = None;
             }
             let partition = image.partition(*topic_id, *index);
@@ -192,14 +195,16 @@ impl ReplicaLogs {
         });
         let mut has_changed = false;
         for (query, result) in results {
-            let stored = partitions.entry((query.topic_id, query.index)).or_insert(StoredAnswer {
-                leader_epoch: query.leader_epoch,
-                log: None,
-                earlier_log: None,
-                failure: None,
-                first_result_at: now,
+            let stored = partitions.entry((query.topic_id, query.index)).or_insert_with(|| {
+                Arc::new(StoredAnswer {
+                    leader_epoch: query.leader_epoch,
+                    log: None,
+                    earlier_log: None,
+                    failure: None,
+                    first_result_at: now,
+                })
             });
-            has_changed |= stored.update(result, now);
+            has_changed |= Arc::make_mut(stored).update(result, now);
         }
         let failures = partitions.values().filter_map(|stored| stored.failure.as_ref());
         let retry_ms = failures.map(|(_, since)| now.ms_since(*since) / 4).min().unwrap_or(0);
@@ -230,7 +235,11 @@ impl ReplicaLogs {
         epoch: Epoch,
     ) -> Option<&ReplicaLog> {
         let stored = self.brokers.get(&broker)?.partitions.get(&key)?;
-        stored.log.as_ref().or(stored.earlier_log.as_ref()).filter(|_| stored.leader_epoch == epoch)
+        stored
+            .log
+            .as_ref()
+            .or(stored.earlier_log.as_deref())
+            .filter(|_| stored.leader_epoch == epoch)
     }
 
     /// What the registered process of this broker has answered for a partition in this leader epoch.
@@ -245,7 +254,7 @@ impl ReplicaLogs {
         let stored = answers.partitions.get(&key)?;
         let is_current = stored.leader_epoch == leader_epoch
             && image.broker(broker)?.epoch == answers.broker_epoch;
-        is_current.then_some(stored)
+        is_current.then_some(stored.as_ref())
     }
 }
 
@@ -283,8 +292,9 @@ impl StoredAnswer {
         let earlier_failure = self.failure.take();
         match result {
             Ok(mut log) => {
-                log.earlier_epochs
-                    .extend(self.log.take().into_iter().flat_map(|it| it.earlier_epochs));
+                if let Some(previous) = &self.log {
+                    log.keep_earlier_epochs(previous);
+                }
                 self.log = Some(log);
                 true
             }
@@ -294,5 +304,34 @@ impl StoredAnswer {
                 has_changed
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rules::test_cluster::{TestCluster, topic_id};
+
+    #[test]
+    fn later_response_keeps_compared_epochs_and_copies_no_other_answer() {
+        let image = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2], &[1, 2]]).image;
+        let (broker, topic_id) = (BrokerId(1), topic_id("a"));
+        let add_answer = |logs: &mut ReplicaLogs, index, epoch| {
+            let query = LogQuery { topic_id, index, leader_epoch: 0, compared_epoch: Some(epoch) };
+            let answer = LogAnswer::End(ReplicaLogEnd { epoch: Some(9), offset: 100 });
+            logs.add_answers(&image, broker, [(query, answer)], Ticks(0));
+        };
+        let mut before = ReplicaLogs::default();
+        add_answer(&mut before, 0, 3);
+        add_answer(&mut before, 1, 3);
+        let mut after = before.clone();
+        add_answer(&mut after, 1, 5);
+        add_answer(&mut after, 1, 3);
+
+        let logs_of =
+            |index| [&before, &after].map(|it| it.last_log(broker, (topic_id, index), 0).unwrap());
+        assert!(std::ptr::eq(logs_of(0)[0], logs_of(0)[1]));
+        let epochs = logs_of(1).map(|log| Vec::from_iter(log.earlier_epochs.iter().map(|it| it.0)));
+        assert_eq!(epochs, [vec![3], vec![3, 5]]);
     }
 }

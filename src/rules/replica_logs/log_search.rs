@@ -78,7 +78,7 @@ impl LogSearch {
                 has_committed_successor: response
                     .is_some_and(|it| it.end_offset < it.high_watermark),
             };
-            self.log.earlier_epochs.insert(epoch, earlier_epoch);
+            self.log.earlier_epochs = [(epoch, earlier_epoch)].into();
             self.compared_epoch = None;
         } else if response.is_some() {
             self.log.last_epoch = Some(epoch);
@@ -135,7 +135,7 @@ mod tests {
     fn compared_epoch_has_an_end_only_if_the_log_has_its_records() {
         for (epoch, end) in [(2, None), (3, Some(100)), (5, None), (7, Some(200)), (21, None)] {
             let expected = EarlierEpoch { end_offset: end, has_committed_successor: epoch < 7 };
-            assert_eq!(search(30, Some(epoch)).0.earlier_epochs, [(epoch, expected)].into());
+            assert_eq!(*search(30, Some(epoch)).0.earlier_epochs, [(epoch, expected)]);
         }
     }
 }

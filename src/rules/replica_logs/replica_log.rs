@@ -3,8 +3,6 @@
 //! Only one leader writes the records of a leader epoch, and a follower truncates its log before it copies from a new
 //! leader. So two logs that have a record with the same epoch and offset are equal up to that record.
 
-use std::collections::BTreeMap;
-
 use crate::ids::Epoch;
 
 /// The offsets and epochs of a replica's log.
@@ -22,8 +20,8 @@ pub(crate) struct ReplicaLog {
     /// The last leader epoch in the log. An epoch without records is forgotten at a restart, so a higher epoch does not
     /// show that a log has all acknowledged records.
     pub(crate) last_epoch: Option<Epoch>,
-    /// The earlier epochs that the broker was asked for.
-    pub(crate) earlier_epochs: BTreeMap<Epoch, EarlierEpoch>,
+    /// The earlier epochs that the broker was asked for, each once. There is about one, for which a map would take ten times the memory.
+    pub(crate) earlier_epochs: Box<[(Epoch, EarlierEpoch)]>,
 }
 
 /// What a log has of an epoch before its last one.
@@ -53,7 +51,7 @@ impl ReplicaLog {
 
     /// Whether this log has a committed record of a later epoch than the other one has.
     pub(crate) fn has_committed_after(&self, other: &Self) -> bool {
-        let epoch = other.last_epoch.and_then(|epoch| self.earlier_epochs.get(&epoch));
+        let epoch = other.last_epoch.and_then(|epoch| self.earlier_epoch(epoch));
         epoch.is_some_and(|it| it.has_committed_successor)
     }
 
@@ -63,14 +61,27 @@ impl ReplicaLog {
             other.has_records()
                 && self.has_records()
                 && Some(*epoch) < self.last_epoch
-                && !self.earlier_epochs.contains_key(epoch)
+                && self.earlier_epoch(*epoch).is_none()
         })
+    }
+
+    /// Adds what a previous answer of the same process has shown of earlier epochs.
+    pub(super) fn keep_earlier_epochs(&mut self, previous: &Self) {
+        let new_epochs = self
+            .earlier_epochs
+            .iter()
+            .filter(|(epoch, _)| previous.earlier_epoch(*epoch).is_none());
+        self.earlier_epochs = previous.earlier_epochs.iter().chain(new_epochs).copied().collect();
+    }
+
+    fn earlier_epoch(&self, epoch: Epoch) -> Option<EarlierEpoch> {
+        self.earlier_epochs.iter().find(|it| it.0 == epoch).map(|it| it.1)
     }
 
     fn end_of_epoch(&self, epoch: Epoch) -> Option<i64> {
         if self.last_epoch == Some(epoch) {
             return Some(self.end_offset);
         }
-        self.earlier_epochs.get(&epoch)?.end_offset
+        self.earlier_epoch(epoch)?.end_offset
     }
 }
