@@ -19,6 +19,8 @@ pub(super) const ELECTION: &str = "controller election";
 const CHANGES_MAX: usize = 20;
 /// Longest time between two batches of one event.
 const EVENT_GAP_MAX_MS: Millis = 2_000;
+/// That time grows with the earlier batch, because the next one waits until a busy quorum has committed it.
+const EVENT_GAP_MS_PER_RECORD: Millis = 3;
 /// An entry with fewer records is an event of its own.
 const SLICE_RECORDS_MIN: u32 = 100;
 
@@ -68,21 +70,21 @@ impl EntryJson {
         self.offset + Offset::from(self.records)
     }
 
-    /// Whether a batch of this time may belong to the same event, and come before this entry.
-    pub(super) fn can_merge_batch_at_time(&self, time: Millis) -> bool {
+    /// Whether a batch of this time and size may belong to the same event, and come before this entry.
+    pub(super) fn can_merge_batch(&self, time: Millis, record_count: i64) -> bool {
         let start_time = self.began.map_or(self.time, |start| start.time);
         let is_event = |change: &ChangeDescription| {
             change.action.starts_with("broker.") || is_election(change)
         };
         self.effects.is_some()
-            && start_time - time <= EVENT_GAP_MAX_MS
+            && start_time - time <= EVENT_GAP_MAX_MS + EVENT_GAP_MS_PER_RECORD * record_count
             && self.changes.iter().all(is_event)
     }
 
     /// Takes in the entry before this one, if that is a part of the same event: the controller changes the partitions
     /// of a broker in several batches, and the broker in the last one. Returns any other entry.
     pub(super) fn merge_older_entry(&mut self, older_entry: Self) -> Option<Self> {
-        let is_part = self.can_merge_batch_at_time(older_entry.time)
+        let is_part = self.can_merge_batch(older_entry.time, older_entry.records.into())
             && older_entry.records >= SLICE_RECORDS_MIN
             && older_entry.changes.iter().all(is_election)
             && (older_entry.epoch, &older_entry.host) == (self.epoch, &self.host)

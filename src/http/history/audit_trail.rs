@@ -334,7 +334,8 @@ fn search_log(
         for logged_batch in &batches {
             let is_full = entries.len() >= limit || size >= PAGE_SIZE_MAX;
             let is_open = |last_entry: &EntryJson| {
-                folds && last_entry.can_merge_batch_at_time(logged_batch.batch.time())
+                let batch = &logged_batch.batch;
+                folds && last_entry.can_merge_batch(batch.time(), batch.record_count().into())
             };
             if is_full && !entries.last().is_some_and(is_open) {
                 break 'search;

@@ -319,6 +319,7 @@ async fn broker_fencing_is_one_event() {
 
 /// The controller fences a broker with many partitions in several batches.
 #[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "the pause of the controller is the fault")]
 async fn fold_parameter_merges_multi_batch_fencing_into_one_event() {
     let (node, client) = Node::start_with_client().await;
     let mut broker = json!(null);
@@ -332,6 +333,13 @@ async fn fold_parameter_merges_multi_batch_fencing_into_one_event() {
     }
     let fields = json!({"brokerId": broker, "brokerStatus": "FENCED"});
     let body = json!({"name": "RegistrationChangeBrokerRecord", "fields": fields}).to_string();
+    let mut state = node.context.published.clone();
+    let first_batch_end = state.borrow().log.end() + 1_000;
+    // The commit of the second batch is slow, because this task blocks the controller's thread.
+    tokio::spawn(async move {
+        state.wait_for(|state| state.log.end() > first_batch_end).await.expect("the node runs");
+        std::thread::sleep(std::time::Duration::from_millis(2_100));
+    });
     assert_eq!(client.post("/register_broker_change", &body).await.status, 200);
     let get = async |query: &str| client.get(&format!("/v1/audit?{query}")).await.json();
 
