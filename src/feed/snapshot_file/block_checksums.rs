@@ -11,8 +11,6 @@ use super::{CHUNK_BYTES_MAX, FileChecksum};
 
 /// The smallest part of a file that can be verified. The checksums of 100 MiB take 25 KiB.
 pub(crate) const BLOCK_BYTES: usize = 16 * 1024;
-/// A large read clears, fills and verifies this much at a time, which stays in the processor's cache meanwhile.
-const STEP_BYTES: usize = 16 * BLOCK_BYTES;
 
 /// The CRC-32C of the file up to each block, and that of the whole file. So one pass gives both.
 #[derive(Debug)]
@@ -30,7 +28,7 @@ impl BlockChecksums {
         let mut checksums = Self::EMPTY;
         for position in (0..bytes).step_by(CHUNK_BYTES_MAX) {
             let range = position..bytes.min(position + CHUNK_BYTES_MAX as u64);
-            checksums.append(append_range(file, range, &mut BytesMut::new())?);
+            checksums.append(&read_range(file, range, BytesMut::new())?);
         }
         Ok(checksums)
     }
@@ -51,40 +49,35 @@ impl BlockChecksums {
         self.block_crcs.get(block as usize).copied().unwrap_or(self.whole_file.crc)
     }
 
-    /// Reads a range within the file into an empty buffer, and verifies the blocks that it touches. Blocks.
+    /// Reads a range within the file, and verifies the blocks that it touches. Blocks.
     pub(super) fn read_verified(
         &self,
         file: &File,
         range: Range<u64>,
-        mut buffer: BytesMut,
+        buffer: BytesMut,
     ) -> Result<Bytes> {
         let block_bytes = BLOCK_BYTES as u64;
-        let start = range.start / block_bytes * block_bytes;
+        let first_block = range.start / block_bytes;
+        let start = first_block * block_bytes;
         let end = range.end.next_multiple_of(block_bytes).min(self.whole_file.bytes);
-        buffer.reserve((end - start) as usize);
-        for position in (start..end).step_by(STEP_BYTES) {
-            let step = position..end.min(position + STEP_BYTES as u64);
-            let blocks = append_range(file, step, &mut buffer)?.chunks(BLOCK_BYTES);
-            for (number, block) in (position / block_bytes..).zip(blocks) {
-                ensure!(
-                    crc32c::crc32c_append(self.crc_before(number), block)
-                        == self.crc_before(number + 1),
-                    "the block at byte {} has a wrong checksum",
-                    number * block_bytes
-                );
-            }
+        let blocks = read_range(file, start..end, buffer)?;
+        for (number, block) in (first_block..).zip(blocks.chunks(BLOCK_BYTES)) {
+            ensure!(
+                crc32c::crc32c_append(self.crc_before(number), block)
+                    == self.crc_before(number + 1),
+                "the block at byte {} has a wrong checksum",
+                number * block_bytes
+            );
         }
-        Ok(buffer.freeze().slice((range.start - start) as usize..(range.end - start) as usize))
+        Ok(blocks.slice((range.start - start) as usize..(range.end - start) as usize))
     }
 }
 
-/// Appends a range of the file to the buffer, and returns that part of it.
-fn append_range<'a>(file: &File, range: Range<u64>, buffer: &'a mut BytesMut) -> Result<&'a [u8]> {
-    let old_length = buffer.len();
-    buffer.resize(old_length + (range.end - range.start) as usize, 0);
-    file.read_exact_at(&mut buffer[old_length..], range.start)
+fn read_range(file: &File, range: Range<u64>, mut bytes: BytesMut) -> Result<Bytes> {
+    bytes.resize((range.end - range.start) as usize, 0);
+    file.read_exact_at(&mut bytes, range.start)
         .with_context(|| format!("it cannot be read at byte {}", range.start))?;
-    Ok(&buffer[old_length..])
+    Ok(bytes.freeze())
 }
 
 #[cfg(test)]
@@ -92,9 +85,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn read_of_several_steps_verifies_every_block() {
-        let contents: Vec<u8> =
-            (0..2 * STEP_BYTES + 3 * BLOCK_BYTES - 5).map(|it| (it % 251) as u8).collect();
+    fn large_read_verifies_every_block() {
+        let contents: Vec<u8> = (0..35 * BLOCK_BYTES - 5).map(|it| (it % 251) as u8).collect();
         let file = tempfile::tempfile().unwrap();
         file.write_all_at(&contents, 0).unwrap();
         let checksums = BlockChecksums::of_file(&file, contents.len() as u64).unwrap();
