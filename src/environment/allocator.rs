@@ -11,7 +11,7 @@ const ALLOCATIONS_PER_COLLECTION: usize = 100;
 /// Every allocation of more than 1 KiB takes the slow path.
 const SLOW_PATH_BYTES: usize = 2 * 1024;
 
-/// Lets this thread use the memory again that other threads have freed. It takes a few microseconds.
+/// Lets this thread use the memory again that other threads have freed.
 pub(crate) fn reclaim_freed_memory() {
     for _ in 0..ALLOCATIONS_PER_COLLECTION {
         black_box(Vec::<u8>::with_capacity(SLOW_PATH_BYTES));

@@ -201,10 +201,12 @@ impl FetchReader {
         if let Some(shared_batches) = self.find_batches(key, log) {
             return Ok(shared_batches);
         }
-        // The last connection that sends a shared buffer frees it, on any worker thread.
-        reclaim_freed_memory();
         Ok(match self.try_reserve(total_bytes(&batches)) {
-            Some(permit) => self.share_batches(key, &batches, permit),
+            Some(permit) => {
+                // The last connection that sends a shared buffer frees it, on any worker thread.
+                reclaim_freed_memory();
+                self.share_batches(key, &batches, permit)
+            }
             None => JoinedBatches::of(&log.slice(offset, SMALL_READ_BYTES)?),
         })
     }
