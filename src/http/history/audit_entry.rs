@@ -17,8 +17,8 @@ use crate::rules::stored_features::is_relocation;
 pub(super) const ELECTION: &str = "controller election";
 /// Maximum number of changes in a folded entry.
 const CHANGES_MAX: usize = 20;
-/// Longest time between two batches of one event.
-const EVENT_GAP_MAX_MS: Millis = 2_000;
+/// Time that may always pass between two batches of one event.
+const EVENT_GAP_BASE_MS: Millis = 2_000;
 /// That time grows with the earlier batch, because the next one waits until a busy quorum has committed it.
 const EVENT_GAP_MS_PER_RECORD: Millis = 3;
 /// An entry with fewer records is an event of its own.
@@ -77,7 +77,7 @@ impl EntryJson {
             change.action.starts_with("broker.") || is_election(change)
         };
         self.effects.is_some()
-            && start_time - time <= EVENT_GAP_MAX_MS + EVENT_GAP_MS_PER_RECORD * record_count
+            && start_time - time <= EVENT_GAP_BASE_MS + EVENT_GAP_MS_PER_RECORD * record_count
             && self.changes.iter().all(is_event)
     }
 
