@@ -51,6 +51,7 @@ mod story;
 mod strays;
 mod takeover;
 mod takeover_from_kafka_3;
+mod test_script;
 mod tidy;
 mod partition_transitions;
 mod handwritten_input;
