@@ -311,7 +311,8 @@ impl Checks<'_> {
                 let link = world::with(|it| it.network.link(from, to));
                 let changed_at = cluster.faults.borrow().link_changed_at[from.0][to.0];
                 (link.is_cut || link.is_refusing) && now - changed_at > SESSION_TIME_MIN
-            }) && self.contact_time(**broker, &followers) > SESSION_TIME
+            }) && !followers.is_empty()
+                && self.contact_time(**broker, &followers) > SESSION_TIME
                 && !cluster.faults.borrow().has_had_loss[broker.0]
                 && is_established(broker)
         };
