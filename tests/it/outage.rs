@@ -64,6 +64,11 @@ async fn best_log_is_elected_after_a_power_loss() {
     let mut outage = Outage::begin(&env, topics, "").await.unwrap();
     let time = outage.recover_by_comparison().await.unwrap();
     println!("{} partitions in {time:?}", topics * PARTITIONS_PER_TOPIC);
+    let mut client = outage.cluster.connect().await.unwrap();
+    let metadata = client.call_api(&MetadataRequest::default().with_topics(None)).await.unwrap();
+    let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
+    let best_count = partitions.filter(|partition| partition.leader_id.0 == 2).count();
+    assert_eq!(best_count as i32, topics * PARTITIONS_PER_TOPIC, "partitions with the best log");
 }
 
 #[tokio::test]
