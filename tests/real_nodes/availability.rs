@@ -88,13 +88,14 @@ impl Group {
 
 /// Writes, asks for the status and checks, for as long as it is polled.
 pub(super) async fn watch(cluster: &Cluster) {
-    let (goals, positions, fenced_at) = Default::default();
+    let (goals, positions, fenced_at, unfenced_at) = Default::default();
     let mut checks = Checks {
         cluster,
         began_at: world::elapsed(),
         goals,
         positions,
         fenced_at,
+        unfenced_at,
         judged_epoch: 0,
     };
     let check = async {
@@ -219,6 +220,8 @@ struct Checks<'a> {
     positions: BTreeMap<Host, ((Offset, Option<Offset>), Duration)>,
     /// When each broker was last fenced.
     fenced_at: BTreeMap<Host, Duration>,
+    /// Since when each unfenced broker has been unfenced.
+    unfenced_at: BTreeMap<Host, Duration>,
     /// The newest epoch whose end has been judged.
     judged_epoch: Epoch,
 }
@@ -351,9 +354,11 @@ impl Checks<'_> {
         }
     }
 
-    fn check_dead_brokers(&self, majorities: &[Group]) {
+    fn check_dead_brokers(&mut self, majorities: &[Group]) {
         let (observed, faults) = (self.cluster.observed(), self.cluster.faults.borrow());
+        self.unfenced_at.retain(|broker, _| observed.unfenced_brokers.contains(broker));
         for broker in &observed.unfenced_brokers {
+            let unfenced_at = *self.unfenced_at.entry(*broker).or_insert_with(world::elapsed);
             let cut_since =
                 self.cluster.hosts().into_iter().try_fold(Duration::ZERO, |since, node| {
                     let is_cut = world::with(|it| it.network.link(*broker, node).is_cut);
@@ -361,7 +366,11 @@ impl Checks<'_> {
                 });
             let is_halted = !self.cluster.broker_processes.borrow()[broker].is_running();
             let halted_since = is_halted.then_some(faults.host_changed_at[broker.0]);
-            let Some(dead_since) = cut_since.or(halted_since) else { continue };
+            let Some(mut dead_since) = cut_since.or(halted_since) else { continue };
+            // TCP delivers the last heartbeat of a dead broker when its link is repaired, and that begins one more session.
+            if faults.link_changed_at[broker.0].iter().any(|time| *time > dead_since) {
+                dead_since = dead_since.max(unfenced_at);
+            }
             for group in majorities {
                 let time = world::elapsed() - dead_since.max(group.since);
                 if time > group.time_limit(observed.burst_megabytes) + SESSION_TIME {
