@@ -3,9 +3,11 @@
 use std::fs;
 use std::process::Command;
 
+use crate::binary::temp_directory;
+
 /// Returns the numbers of passed and of failed tests, if `cargo` is this shell script.
 fn counts_with_cargo(script: &str) -> String {
-    let root = tempfile::tempdir().unwrap();
+    let root = temp_directory();
     let commands = r#"
         mkdir -p scripts target/test
         cp "$0/scripts/test" scripts/test
