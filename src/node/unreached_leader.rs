@@ -119,8 +119,7 @@ fn better_reached_voters(brokers: &BTreeMap<BrokerId, BrokerReach>) -> Vec<Broke
     let last_fencing = searching.iter().map(|broker| broker.unfenced_until).max();
     others.retain(|broker| broker.makes_progress || Some(broker.unfenced_until) >= last_fencing);
     // One request proves little: its broker may have paused or died since, and fenced brokers may be starting together.
-    let is_confirmed = searching.iter().any(|broker| broker.has_asked_again)
-        || searching.iter().filter(|broker| broker.unfenced_until == Offset::MAX).count() > 1;
+    let is_confirmed = searching.iter().any(|broker| broker.has_asked_again);
     if searching.len() <= others.len() || !is_confirmed {
         return Vec::new();
     }
@@ -156,6 +155,17 @@ mod tests {
         assert_eq!(successors(499, &[&[2][..]; 501]), [2]);
         assert!(successors(500, &[&[2][..]; 500]).is_empty());
         assert!(successors(0, &[&[2], &[]]).is_empty(), "the silent broker may return");
+    }
+
+    #[test]
+    fn leader_stays_if_each_broker_has_asked_only_once() {
+        let paused = BrokerReach {
+            asked_voters: vec![BrokerId(2)],
+            unfenced_until: Offset::MAX,
+            ..BrokerReach::default()
+        };
+        let brokers = (0..).map(BrokerId).zip(vec![paused; 3]);
+        assert!(better_reached_voters(&brokers.collect()).is_empty());
     }
 
     #[test]
