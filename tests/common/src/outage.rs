@@ -22,7 +22,8 @@ use kafka_protocol::messages::list_offsets_response::{
 use kafka_protocol::messages::{
     BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest, CreateTopicsRequest,
     DescribeConfigsRequest, DescribeConfigsResponse, FetchRequest, FetchResponse,
-    ListOffsetsRequest, ListOffsetsResponse, RequestHeader, ResponseHeader, TopicName,
+    ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, RequestHeader, ResponseHeader,
+    TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -46,6 +47,7 @@ pub struct Outage<'a> {
     pub cluster: Cluster<'a>,
     /// Brokers 1, 2 and 3.
     pub brokers: Vec<StandIn>,
+    topics: i32,
 }
 
 /// A broker without records.
@@ -71,7 +73,7 @@ impl<'a> Outage<'a> {
     pub async fn begin(env: &'a Environment, topics: i32, properties: &str) -> Result<Self> {
         let properties = format!("{PROPERTIES}{properties}");
         let cluster = Cluster::start(env, Subject::Yakt, 1, &properties).await?;
-        let mut outage = Self { cluster, brokers: Vec::new() };
+        let mut outage = Self { cluster, brokers: Vec::new(), topics };
         for id in 1..=3 {
             outage.brokers.push(StandIn::listen(id).await?);
             outage.start_broker(id).await?;
@@ -134,16 +136,22 @@ impl<'a> Outage<'a> {
     }
 
     /// Starts the brokers with logs of which that of broker 2 is the best but not the longest. Returns the time from the
-    /// start of the first one until all partitions have their leader.
+    /// start of the first one until all partitions have their leader. Fails unless broker 2 leads all of them.
     pub async fn recover_by_comparison(&mut self) -> Result<Duration> {
         let began = Instant::now();
         for (id, (epoch, offset)) in (1..).zip([(0, 150), (1, 130), (1, 110)]) {
             self.brokers[id as usize - 1].set_log(epoch, offset);
             self.start_broker(id).await?;
         }
-        let leader = self.wait_for_leaders().await?;
-        ensure!(leader == 2, "broker {leader} is elected, and not broker 2 with the best log");
-        Ok(began.elapsed())
+        self.wait_for_leaders().await?;
+        let time = began.elapsed();
+        let mut client = self.cluster.connect().await?;
+        let metadata = client.call_api(&MetadataRequest::default().with_topics(None)).await?;
+        let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
+        let best_count = partitions.filter(|partition| partition.leader_id.0 == 2).count();
+        let count = (self.topics * PARTITIONS_PER_TOPIC) as usize;
+        ensure!(best_count == count, "only {best_count} of {count} partitions have the best log");
+        Ok(time)
     }
 }
 
