@@ -17,7 +17,7 @@
 //! | `false health` | The status is not healthy after writes have failed for 10 seconds. |
 //! | `false alarm` | The status is healthy soon after the last fault. |
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -88,13 +88,14 @@ impl Group {
 
 /// Writes, asks for the status and checks, for as long as it is polled.
 pub(super) async fn watch(cluster: &Cluster) {
-    let (goals, positions, fenced_at, unfenced_at) = Default::default();
+    let (goals, positions, fenced_at, unfenced_brokers, unfenced_at) = Default::default();
     let mut checks = Checks {
         cluster,
         began_at: world::elapsed(),
         goals,
         positions,
         fenced_at,
+        unfenced_brokers,
         unfenced_at,
         judged_epoch: 0,
     };
@@ -220,7 +221,9 @@ struct Checks<'a> {
     positions: BTreeMap<Host, ((Offset, Option<Offset>), Duration)>,
     /// When each broker was last fenced.
     fenced_at: BTreeMap<Host, Duration>,
-    /// Since when each unfenced broker has been unfenced.
+    /// The brokers that were unfenced at the previous check.
+    unfenced_brokers: BTreeSet<Host>,
+    /// When each broker was unfenced. Only the first time after a change of its links counts.
     unfenced_at: BTreeMap<Host, Duration>,
     /// The newest epoch whose end has been judged.
     judged_epoch: Epoch,
@@ -356,9 +359,15 @@ impl Checks<'_> {
 
     fn check_dead_brokers(&mut self, majorities: &[Group]) {
         let (observed, faults) = (self.cluster.observed(), self.cluster.faults.borrow());
-        self.unfenced_at.retain(|broker, _| observed.unfenced_brokers.contains(broker));
+        let earlier_brokers =
+            std::mem::replace(&mut self.unfenced_brokers, observed.unfenced_brokers.clone());
         for broker in &observed.unfenced_brokers {
-            let unfenced_at = *self.unfenced_at.entry(*broker).or_insert_with(world::elapsed);
+            let has_link_changed_since =
+                |since| faults.link_changed_at[broker.0].iter().any(|time| *time > since);
+            let unfenced_at = self.unfenced_at.entry(*broker).or_default();
+            if !earlier_brokers.contains(broker) && has_link_changed_since(*unfenced_at) {
+                *unfenced_at = world::elapsed();
+            }
             let cut_since =
                 self.cluster.hosts().into_iter().try_fold(Duration::ZERO, |since, node| {
                     let is_cut = world::with(|it| it.network.link(*broker, node).is_cut);
@@ -368,8 +377,8 @@ impl Checks<'_> {
             let halted_since = is_halted.then_some(faults.host_changed_at[broker.0]);
             let Some(mut dead_since) = cut_since.or(halted_since) else { continue };
             // TCP delivers the last heartbeat of a dead broker when its link is repaired, and that begins one more session.
-            if faults.link_changed_at[broker.0].iter().any(|time| *time > dead_since) {
-                dead_since = dead_since.max(unfenced_at);
+            if has_link_changed_since(dead_since) {
+                dead_since = dead_since.max(*unfenced_at);
             }
             for group in majorities {
                 let time = world::elapsed() - dead_since.max(group.since);
