@@ -12,6 +12,9 @@
 //! leave only the last batch of the journal incomplete (`journal_repair.rs`). A failed write is not repeated, because
 //! the content of the disk is unknown after it: all waiting and later callbacks get the error, and the process ends.
 //!
+//! Appends and votes wait for about ten syncs while fjall moves entries to a table. The thread must not use a pause
+//! for that, because the failure of the leader causes a pause on all followers, and the election would wait.
+//!
 //! Writing in the raft task instead gains nothing for single writes, and costs a quarter to half of the throughput at
 //! 64 connections. Waiting actively doubles the CPU time of one node without lowering its latency. Neither blocks that
 //! were written in advance nor `O_DIRECT` make the sync of a new journal faster.
@@ -24,7 +27,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use fjall::{AbstractTree, Database, Keyspace, OwnedWriteBatch, PersistMode};
+use fjall::{Database, Keyspace, OwnedWriteBatch, PersistMode};
 use tokio::sync::{Notify, oneshot};
 
 use super::fjall_watchdog::watch_database;
@@ -44,12 +47,6 @@ const QUEUE_MAX: usize = 8_192;
 /// After this time without an operation, marks that were not part of a group are written. A leader normally
 /// writes more often (`metadata.max.idle.interval.ms`), so its next entry saves this sync.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
-/// After this time without an operation, entries in memory and in the journal are moved to a table, if there
-/// are many. Writers wait while a table is written, so a pause is better for that than the load after a
-/// broker failure.
-const FLUSH_DELAY: Duration = Duration::from_millis(100);
-/// The minimum for that, in bytes: an eighth of what fjall holds before it writes a table itself.
-const FLUSH_BYTES_MIN: u64 = 1024 * 1024;
 
 /// What the thread and the log share beside the queue.
 #[derive(Debug, Default)]
@@ -220,15 +217,8 @@ impl WriterThread {
         group: &mut WriteGroup,
     ) -> Result<()> {
         while !group.should_stop {
-            let is_full = self.entries_keyspace.tree.active_memtable().size() >= FLUSH_BYTES_MIN
-                && self.entries_keyspace.sealed_memtable_count() == 0;
-            let time_limit = if is_full { FLUSH_DELAY } else { IDLE_TIMEOUT };
-            let first_operation = match environment::receive(operations, time_limit).await {
+            let first_operation = match environment::receive(operations, IDLE_TIMEOUT).await {
                 Ok(op) => Some(op),
-                Err(RecvTimeoutError::Timeout) if is_full => {
-                    self.entries_keyspace.rotate_memtable()?;
-                    continue;
-                }
                 Err(RecvTimeoutError::Timeout) => None,
                 Err(RecvTimeoutError::Disconnected) => Some(Box::new(StoreOperation::Stop)),
             };
@@ -329,6 +319,7 @@ pub(crate) fn commit_batch(batch: OwnedWriteBatch) -> Result<()> {
 mod tests {
     use std::path::Path;
 
+    use fjall::AbstractTree;
     use futures::FutureExt;
     use openraft::storage::IOFlushed;
 
@@ -446,39 +437,28 @@ mod tests {
     }
 
     #[test]
-    #[expect(clippy::disallowed_methods, reason = "fjall says nothing of its tables")]
-    fn large_memtable_is_flushed_when_idle() {
-        const POLL_INTERVAL: Duration = Duration::from_millis(10);
+    #[expect(clippy::disallowed_methods, reason = "the pause is the input of the test")]
+    fn no_table_is_written_in_a_pause() {
         let directory = tempfile::tempdir().unwrap();
         let thread = writer_thread(directory.path());
         let log = thread.entries_keyspace.clone();
         let (operations, queue) = sync_channel(QUEUE_MAX);
         let handle = environment::spawn_thread("raft-log", thread.run(queue)).unwrap();
-        let append = |index, bytes| {
-            let entries = vec![(index, vec![0; bytes].into())];
-            let callback = IOFlushed::noop();
-            let op = StoreOperation::Append {
-                append_sequence: index,
-                entries,
-                committed_id: None,
-                callback,
-            };
-            operations.send(Box::new(op)).unwrap();
-        };
-        append(1, FLUSH_BYTES_MIN as usize);
-        let mut polls = 0;
-        while log.tree.table_count() == 0 {
-            assert!(POLL_INTERVAL * polls < WAIT_TIMEOUT, "they stay in memory");
-            std::thread::sleep(POLL_INTERVAL);
-            polls += 1;
-        }
-        append(2, 1);
+        let entry_bytes = store_layout::TABLE_BYTES / 2;
+        operations.send(Box::new(first_append(entry_bytes))).unwrap();
+        std::thread::sleep(2 * IDLE_TIMEOUT);
         operations.send(Box::new(StoreOperation::Stop)).unwrap();
         handle.join().unwrap();
-        assert!(
-            [1, 2].iter().all(|index| log.contains_key(store_layout::log_key(*index)).unwrap())
-        );
-        assert_eq!(log.tree.table_count(), 1, "few entries wait for more");
+        assert!(log.tree.active_memtable().size() >= entry_bytes);
+    }
+
+    fn first_append(entry_bytes: u64) -> StoreOperation {
+        StoreOperation::Append {
+            append_sequence: 1,
+            entries: vec![(1, vec![0; entry_bytes as usize].into())],
+            committed_id: None,
+            callback: IOFlushed::noop(),
+        }
     }
 
     /// There is no further write that would report the fault.
@@ -499,13 +479,7 @@ mod tests {
         let fault = FaultHandler::new();
         let (writer, handle) =
             LogWriter::start(database, log, meta, state, None, fault.clone()).unwrap();
-        let entries = vec![(1, vec![0; FLUSH_BYTES_MIN as usize].into())];
-        writer.send(StoreOperation::Append {
-            append_sequence: 1,
-            entries,
-            committed_id: None,
-            callback: IOFlushed::noop(),
-        });
+        writer.send(first_append(store_layout::TABLE_BYTES));
         let message =
             tokio::time::timeout(WAIT_TIMEOUT, fault.raised()).await.expect("nobody notices");
         assert!(message.contains("a thread of the store panicked"), "{message}");
