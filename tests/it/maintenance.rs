@@ -292,10 +292,10 @@ fn demotion_in_backup_is_applied_by_recover_but_not_restore() {
     assert_eq!(node.get_json("/v1/brokers/101/demote")["demoted"], json!([101]));
 }
 
-/// `YAKT_RELEASED` names a release without demotions; the default is the current build.
+/// `YAKT_WITHOUT_DEMOTIONS` names a release without demotions; the default is the current build.
 #[test]
 fn demotion_survives_rolling_upgrade() {
-    let released_binary = std::env::var_os("YAKT_RELEASED").map(PathBuf::from);
+    let released_binary = std::env::var_os("YAKT_WITHOUT_DEMOTIONS").map(PathBuf::from);
     let (roots, lines) =
         ([temp_directory(), temp_directory(), temp_directory()], three_voter_configs().0);
     let start = |program: Option<&Path>, index: usize| {
