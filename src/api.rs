@@ -231,7 +231,7 @@ pub trait AnyWriteRequest: Send {
     fn needs_observer_positions(&self) -> bool {
         false
     }
-    /// The struct of a Kafka request.
+    /// The struct of a Kafka request, or a request of YAKt.
     #[doc(hidden)]
     fn as_any(&self) -> &dyn Any {
         &()

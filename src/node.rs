@@ -21,6 +21,7 @@ mod unreached_leader;
 mod voter_addresses;
 mod wait_for_broker_shutdown;
 mod quorum_adapters;
+mod confirmed_reads;
 mod controller_registration;
 mod start_line;
 pub(crate) mod state_log;
@@ -53,6 +54,7 @@ use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, RandomSource, SystemClock};
 use crate::wire::{self, KafkaListeners, WireContext};
+use confirmed_reads::ConfirmingMailbox;
 use quorum_adapters::{PeerApi, QuorumApi};
 pub use systemd::ServiceManager;
 
@@ -349,7 +351,7 @@ fn start_controller(
     let leader = LeaderRouter {
         moves: Arc::clone(&moves),
         published: state_receiver.clone(),
-        mailbox: Arc::new(handle.clone()),
+        mailbox: Arc::new(ConfirmingMailbox { controller: handle.clone(), quorum: quorum.clone() }),
         quorum: Arc::new(quorum_api),
         remote_leader: Arc::new(quorum.clone()),
         settings: Arc::clone(settings),

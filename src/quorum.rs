@@ -66,6 +66,7 @@ use crate::environment::{spawn, spawn_blocking};
 use crate::feed::SuccessorQuorum;
 use crate::feed::snapshot_file::SnapshotId;
 use crate::ids::{BrokerId, Endpoint, Epoch, ReplicaState, Uuid, Voter};
+use crate::image::Image;
 use crate::locks::lock;
 use crate::metrics::quorum_metrics::QuorumMetrics;
 use crate::observations::quorum_observation::QuorumObservation;
@@ -226,6 +227,13 @@ impl Quorum {
         Arc::clone(self.0.latencies.sync_times.metrics())
     }
 
+    /// An image with everything that any leader had committed at the call. `None` unless a majority confirms in time that this node leads.
+    pub(crate) async fn confirmed_image(&self, time_limit: Duration) -> Option<Image> {
+        let confirmation = self.0.raft.ensure_linearizable(ReadPolicy::ReadIndex);
+        tokio::time::timeout(time_limit, confirmation).await.ok()?.ok()?;
+        Some(self.0.publisher.committed_image())
+    }
+
     /// Asks this leader to resign in favour of one of these voters, which brokers reach.
     pub(crate) fn resign_for_brokers(&self, voters: &[BrokerId]) {
         let voters = voters.iter().map(|id| openraft_types::raft_node_id(*id)).collect();
@@ -382,7 +390,7 @@ impl RaftClient for Quorum {
     }
 
     fn barrier(&self, epoch: Epoch) {
-        let inner = Arc::clone(&self.0);
+        let (quorum, inner) = (self.clone(), Arc::clone(&self.0));
         if inner.proposer.is_closed() {
             // Raft may have stopped already.
             inner.event_sender.send(QuorumEvent::Barrier { epoch, image: None }).ok();
@@ -391,11 +399,9 @@ impl RaftClient for Quorum {
         spawn(async move {
             let time_limit = Duration::from_millis(inner.settings.raft_election_max_ms)
                 + inner.latencies.round_time();
-            let confirmation = inner.raft.ensure_linearizable(ReadPolicy::ReadIndex);
-            let is_confirmed =
-                matches!(tokio::time::timeout(time_limit, confirmation).await, Ok(Ok(_)))
-                    && inner.leadership.leader_term().map(term_to_epoch) == Some(epoch);
-            let image = is_confirmed.then(|| inner.publisher.committed_image());
+            let image = quorum.confirmed_image(time_limit).await;
+            let image =
+                image.filter(|_| inner.leadership.leader_term().map(term_to_epoch) == Some(epoch));
             inner.event_sender.send(QuorumEvent::Barrier { epoch, image }).ok();
         });
     }

@@ -85,7 +85,7 @@ pub enum YaktRequest {
         /// The incarnation id of the broker that gets the block.
         incarnation_id: Uuid,
     },
-    /// Writes nothing. The response is sent when all earlier decisions are committed.
+    /// Writes nothing. The response is sent when all earlier decisions are committed, and a majority has confirmed the leader.
     Nothing,
     /// The same, but refused while registrations are blocked because a broker's log has diverged.
     Ready,
@@ -293,6 +293,10 @@ impl YaktRequest {
 }
 
 impl AnyWriteRequest for YaktRequest {
+    fn as_any(&self) -> &dyn Any {
+        self
+    }
+
     /// Authorizes the request here, against the state on which it is decided, whichever node received it.
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Box<dyn AnyResponse>>, Refusal> {
         self.check(&ctx.view)?;

@@ -1,6 +1,7 @@
 //! What the users of a cluster do during a schedule, and what they may rely on. Each file names its checks.
 
 mod committed_log;
+mod consistent_reads;
 mod decommission;
 mod mirror;
 mod producer_ids;
@@ -30,6 +31,7 @@ pub(super) async fn run(cluster: &Cluster) {
         topics::run(cluster).boxed_local(),
         producer_ids::run(cluster).boxed_local(),
         mirror::run(cluster).boxed_local(),
+        consistent_reads::run(cluster).boxed_local(),
         committed_log::run(cluster).boxed_local(),
     ]);
     clients.collect().await

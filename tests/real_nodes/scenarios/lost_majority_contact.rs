@@ -1,5 +1,7 @@
 //! Leaders that do not reach a majority, and leaders that the others do not reach.
 
+use axum::http::{Method, StatusCode};
+
 use super::waiting::wait_for_line;
 use super::*;
 
@@ -21,6 +23,31 @@ fn leader_without_majority_rejects_writes() {
         cluster.start_nodes(&cluster.others(leader)).await;
         within_ms(1_000, cluster.time_until_write(&cluster.hosts(), 0)).await;
         check_final_states(cluster).await;
+    });
+}
+
+/// The leader and one follower are cut off, and know nothing of the next leader. No proposal is in flight.
+#[test]
+fn replaced_leader_allows_no_consistent_read() {
+    simulate(Setup::voters(5).with(NO_IDLE_RECORDS), async |cluster| {
+        let (leader, epoch) = cluster.form_quorum().await;
+        let mut majority = cluster.others(leader);
+        let follower = majority.remove(0);
+        let read = async |host| {
+            let response = cluster.send_http(host, Method::GET, "/v1/acls?consistent=true").await;
+            response.is_some_and(|(status, _)| status == StatusCode::OK)
+        };
+        sleep_ms(5_000).await;
+        assert_eq!(tokio::join!(read(leader), read(follower)), (true, true));
+        for host in majority {
+            cluster.begin(Cut.at(link(leader, host)));
+            cluster.begin(Cut.at(link(follower, host)));
+        }
+        let (successor, _) = cluster.wait_for_leader_after(epoch).await;
+        cluster.write(successor, 1).await;
+        assert!(cluster.read(leader, |state| state.quorum.active));
+        assert_eq!(tokio::join!(read(leader), read(follower)), (false, false));
+        assert!(read(successor).await);
     });
 }
 

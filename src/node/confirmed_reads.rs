@@ -1,0 +1,93 @@
+//! Lets a majority confirm the leader before it tells a node that it has caught up, as for `consistent=true`.
+//!
+//! A leader that was paused or cut off may have a successor without knowing it. The commit of its earlier proposals proves
+//! nothing, because the voters may have acknowledged them before the election.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use crate::api::AnyWriteRequest;
+use crate::api::yakt_only::YaktRequest;
+use crate::controller::ChangeSource;
+use crate::controller::mailbox::{ControllerHandle, Mailbox};
+use crate::controller::quorum_controller::RequestResult;
+use crate::environment::spawn;
+use crate::quorum::Quorum;
+use crate::refusal;
+use crate::rules::{BrokerFetch, Caller, DisconnectedBroker};
+
+/// The longest wait for a majority. A follower responds only after its syncs, which can take seconds.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The controller's mailbox, in which [`YaktRequest::Nothing`] succeeds only with a confirmation.
+pub(super) struct ConfirmingMailbox {
+    pub(super) controller: ControllerHandle,
+    pub(super) quorum: Quorum,
+}
+
+impl Mailbox for ConfirmingMailbox {
+    fn submit(
+        &self,
+        request: Box<dyn AnyWriteRequest>,
+        caller: Arc<Caller>,
+        source: ChangeSource,
+        version: i16,
+    ) -> oneshot::Receiver<RequestResult> {
+        let is_read = matches!(request.as_any().downcast_ref(), Some(YaktRequest::Nothing));
+        let reply = self.controller.submit(request, caller, source, version);
+        if !is_read {
+            return reply;
+        }
+        let (mut sender, receiver) = oneshot::channel();
+        let quorum = self.quorum.clone();
+        spawn(async move {
+            let reply = tokio::select! {
+                biased;
+                () = sender.closed() => None,
+                reply = confirm_reply(&quorum, reply) => reply,
+            };
+            if let Some(reply) = reply {
+                // The client may have disconnected.
+                sender.send(reply).ok();
+            }
+        });
+        receiver
+    }
+
+    fn disconnect(&self, disconnected_broker: DisconnectedBroker) {
+        self.controller.disconnect(disconnected_broker);
+    }
+
+    fn report_fetch(&self, fetch: BrokerFetch) {
+        self.controller.report_fetch(fetch);
+    }
+}
+
+/// Waits for the reply and for the majority at the same time. A refusal needs no majority. `None`: the controller has stopped.
+async fn confirm_reply(
+    quorum: &Quorum,
+    reply: oneshot::Receiver<RequestResult>,
+) -> Option<RequestResult> {
+    let success = async {
+        match reply.await {
+            Ok(reply) if reply.result.is_ok() => Ok(reply),
+            failure => Err(failure.ok()),
+        }
+    };
+    let confirmation = async {
+        Ok(quorum.confirmed_image(CONFIRMATION_TIMEOUT).await.map(|image| image.end_offset()))
+    };
+    match futures::future::try_join(success, confirmation).await {
+        Ok((reply, Some(offset))) => {
+            Some(RequestResult { offset: offset.max(reply.offset), ..reply })
+        }
+        Ok((reply, None)) => {
+            let refusal = refusal::not_controller(None);
+            let response = YaktRequest::Nothing.refuse(&refusal);
+            Some(RequestResult { result: Err((refusal, response)), offset: 0, ..reply })
+        }
+        Err(failure) => failure,
+    }
+}
