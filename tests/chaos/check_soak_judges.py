@@ -122,6 +122,8 @@ def copier_cases() -> Iterator[Case]:
     yield "a timeout of the copier", verdict("TimeoutException", "", False), None
     yield "a commit that an isolated broker rejects", verdict(state, "InvalidTxnStateException", True), None
     yield "a rejected commit without an isolated broker", verdict(state, "InvalidTxnStateException", False), "InvalidTxnState"
+    yield "a producer epoch that an isolated broker rejects", verdict(state, "ProducerFencedException", True), None
+    yield "a fenced producer without an isolated broker", verdict(state, "ProducerFencedException", False), "ProducerFenced"
     yield "another error of the copier", verdict(state, "OutOfOrderSequenceException", True), "OutOfOrderSequence"
 
 

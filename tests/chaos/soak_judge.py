@@ -34,9 +34,9 @@ def expected_copier_error(exception: str, was_broker_isolated: bool) -> str | No
     # The copier cannot be told to wait longer than 60 s for a broker.
     if "TimeoutException" in exception or "timed out" in exception:
         return TIMEOUTS
-    # A broker without new metadata still acts as the transaction coordinator. It does not know the transaction that
-    # its successor has begun, and rejects the commit. The next start of the copier aborts that transaction.
-    if was_broker_isolated and "InvalidTxnStateException" in exception:
+    # A broker without new metadata still acts as the transaction coordinator. It knows neither the transaction nor the producer
+    # epoch that its successor has begun, and rejects the commit. The next start of the copier aborts that transaction.
+    if was_broker_isolated and ("InvalidTxnStateException" in exception or "ProducerFencedException" in exception):
         return REJECTED_COMMITS
     return None
 
