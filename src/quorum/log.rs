@@ -13,3 +13,4 @@ pub(super) mod store_layout;
 pub(super) mod unreadable_entries;
 pub(super) mod writer;
 pub(super) mod sync_times;
+pub(super) mod table_deletion;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use fjall::{AbstractTree, Keyspace};
+use fjall::Keyspace;
 use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 
@@ -23,7 +23,7 @@ use crate::environment::spawn_blocking;
 use crate::quorum::log::free_space::DiskSpace;
 use crate::quorum::log::offset_index::{INDEX_INTERVAL_BYTES, OffsetIndex};
 use crate::quorum::log::raft_log_storage::RaftLog;
-use crate::quorum::log::store_layout;
+use crate::quorum::log::table_deletion::drop_tables_below;
 use crate::quorum::openraft_types::TypeConfig;
 use crate::quorum::snapshot::SnapshotStore;
 use crate::settings::Settings;
@@ -210,9 +210,9 @@ impl LogRetention {
         let snapshots = self.snapshots.clone();
         let drop_entries = move || {
             snapshots.delete_old_bases();
-            entries.tree.drop_range(..store_layout::log_key(floor))
+            drop_tables_below(&entries, floor)
         };
-        spawn_blocking(drop_entries).await?.context("the store cannot drop old entries")?;
+        spawn_blocking(drop_entries).await??;
         // fjall deletes the files of dropped tables at the first flush after a later write.
         self.snapshots.rewrite_history_floor().await?;
         flush_keyspace(&self.meta_keyspace).await

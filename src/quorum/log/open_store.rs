@@ -205,7 +205,10 @@ fn create_database(path: &Path) -> Result<()> {
     sync_directory(path.parent().unwrap_or(path))
 }
 
-fn open_database(path: &Path, newest_format: u8) -> Result<(Database, Keyspace, Keyspace)> {
+pub(super) fn open_database(
+    path: &Path,
+    newest_format: u8,
+) -> Result<(Database, Keyspace, Keyspace)> {
     if !path.exists() {
         create_database(path)?;
     }
