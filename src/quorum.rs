@@ -35,6 +35,7 @@ mod divergence;
 mod fault_handler;
 mod fs_util;
 mod latencies;
+mod leader_confirmation;
 pub mod fuzzing;
 mod peer_server;
 mod publisher;
@@ -55,7 +56,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
-use openraft::{Raft, ReadPolicy};
+use openraft::Raft;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
@@ -228,10 +229,10 @@ impl Quorum {
     }
 
     /// An image with everything that any leader had committed at the call. `None` unless a majority confirms in time that this node leads.
-    pub(crate) async fn confirmed_image(&self, time_limit: Duration) -> Option<Image> {
-        let confirmation = self.0.raft.ensure_linearizable(ReadPolicy::ReadIndex);
-        tokio::time::timeout(time_limit, confirmation).await.ok()?.ok()?;
-        Some(self.0.publisher.committed_image())
+    pub(crate) async fn confirmed_image(&self, base_time: Duration) -> Option<Image> {
+        let is_leader =
+            leader_confirmation::confirm_leadership(&self.0.raft, &self.0.latencies, base_time);
+        is_leader.await.then(|| self.0.publisher.committed_image())
     }
 
     /// Asks this leader to resign in favour of one of these voters, which brokers reach.
@@ -390,16 +391,16 @@ impl RaftClient for Quorum {
     }
 
     fn barrier(&self, epoch: Epoch) {
-        let (quorum, inner) = (self.clone(), Arc::clone(&self.0));
-        if inner.proposer.is_closed() {
+        if self.0.proposer.is_closed() {
             // Raft may have stopped already.
-            inner.event_sender.send(QuorumEvent::Barrier { epoch, image: None }).ok();
+            self.0.event_sender.send(QuorumEvent::Barrier { epoch, image: None }).ok();
             return;
         }
+        let quorum = self.clone();
         spawn(async move {
-            let time_limit = Duration::from_millis(inner.settings.raft_election_max_ms)
-                + inner.latencies.round_time();
-            let image = quorum.confirmed_image(time_limit).await;
+            let inner = &quorum.0;
+            let base_time = Duration::from_millis(inner.settings.raft_election_max_ms);
+            let image = quorum.confirmed_image(base_time).await;
             let image =
                 image.filter(|_| inner.leadership.leader_term().map(term_to_epoch) == Some(epoch));
             inner.event_sender.send(QuorumEvent::Barrier { epoch, image }).ok();

@@ -210,6 +210,11 @@ enum Senders {
 }
 
 impl YaktRequest {
+    /// Whether it only asks the leader for its state.
+    pub(crate) fn is_read(&self) -> bool {
+        matches!(self, Self::Nothing | Self::Ready | Self::DryRun(_))
+    }
+
     fn allowed_senders(&self) -> Senders {
         match self {
             Self::RegisterBroker(_)

@@ -333,11 +333,7 @@ impl LeaderRouter {
                 Ok((offset, result)) => {
                     RequestResult { result, offset, times: RequestTimes::default() }
                 }
-                Err(refusal) => {
-                    let response = request.refuse(&refusal);
-                    let times = RequestTimes::default();
-                    RequestResult { result: Err((refusal, response)), offset: 0, times }
-                }
+                Err(refusal) => RequestResult::refused(&*request, refusal),
             }
         }))
     }

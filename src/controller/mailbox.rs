@@ -8,9 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::api::AnyWriteRequest;
 use crate::controller::ChangeSource;
-use crate::controller::quorum_controller::{
-    QueuedRequest, RequestResult, RequestTimes, SeenHeartbeat,
-};
+use crate::controller::quorum_controller::{QueuedRequest, RequestResult, SeenHeartbeat};
 use crate::locks::lock;
 use crate::refusal;
 use crate::rules::mutation_quota::{QuotaBalance, QuotaBuckets};
@@ -97,13 +95,7 @@ impl Mailbox for ControllerHandle {
             mpsc::error::TrySendError::Full(queued) | mpsc::error::TrySendError::Closed(queued),
         ) = mailbox.try_send(queued_request)
         {
-            let refusal = refusal::overloaded();
-            let response = queued.request.refuse(&refusal);
-            (queued.reply)(RequestResult {
-                result: Err((refusal, response)),
-                offset: 0,
-                times: RequestTimes::default(),
-            });
+            (queued.reply)(RequestResult::refused(&*queued.request, refusal::overloaded()));
         }
         receiver
     }

@@ -160,9 +160,7 @@ impl HttpContext {
         change: YaktRequest,
         caller: Caller,
     ) -> Result<(YaktResponse, Arc<PublishedState>), WriteError> {
-        let is_read =
-            matches!(change, YaktRequest::Nothing | YaktRequest::Ready | YaktRequest::DryRun(_));
-        self.check_observer(!is_read)?;
+        self.check_observer(!change.is_read())?;
         let result = tokio::time::timeout(WRITE_TIMEOUT, self.leader.change(change, caller)).await;
         let reply = result.ok().flatten().ok_or_else(refusal::outcome_unknown)?;
         Ok((YaktResponse::of(reply.result)?, self.state_with(reply.offset)?))

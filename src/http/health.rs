@@ -31,8 +31,8 @@ pub(super) async fn get_healthz(State(context): State<HttpContext>) -> JsonReply
     )
 }
 
-/// `GET /readyz`: a leader is known, and this node has everything that the leader had committed a moment ago,
-/// which takes a round trip to the leader. No sync of its log may hang. A configured voter must be one. The leader must not block any diverged broker, and no other member
+/// `GET /readyz`: a majority confirms the leader, and this node has everything that the leader had committed a moment ago.
+/// No sync of its log may hang. A configured voter must be one. The leader must not block any diverged broker, and no other member
 /// may have a diverged log.
 pub(super) async fn get_readyz(
     State(context): State<HttpContext>,

@@ -1,4 +1,4 @@
-//! Lets a majority confirm the leader before it tells a node that it has caught up, as for `consistent=true`.
+//! Lets a majority confirm the leader before it answers a read: `consistent=true`, `/readyz` or a dry run.
 //!
 //! A leader that was paused or cut off may have a successor without knowing it. The commit of its earlier proposals proves
 //! nothing, because the voters may have acknowledged them before the election.
@@ -18,10 +18,10 @@ use crate::quorum::Quorum;
 use crate::refusal;
 use crate::rules::{BrokerFetch, Caller, DisconnectedBroker};
 
-/// The longest wait for a majority. A follower responds only after its syncs, which can take seconds.
+/// The wait for a majority, beside this node's measured times. A follower responds only after its own syncs, which can take seconds.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The controller's mailbox, in which [`YaktRequest::Nothing`] succeeds only with a confirmation.
+/// The controller's mailbox, in which a [read](YaktRequest::is_read) succeeds only with a confirmation.
 pub(super) struct ConfirmingMailbox {
     pub(super) controller: ControllerHandle,
     pub(super) quorum: Quorum,
@@ -35,7 +35,7 @@ impl Mailbox for ConfirmingMailbox {
         source: ChangeSource,
         version: i16,
     ) -> oneshot::Receiver<RequestResult> {
-        let is_read = matches!(request.as_any().downcast_ref(), Some(YaktRequest::Nothing));
+        let is_read = request.as_any().downcast_ref().is_some_and(YaktRequest::is_read);
         let reply = self.controller.submit(request, caller, source, version);
         if !is_read {
             return reply;
@@ -83,10 +83,8 @@ async fn confirm_reply(
         Ok((reply, Some(offset))) => {
             Some(RequestResult { offset: offset.max(reply.offset), ..reply })
         }
-        Ok((reply, None)) => {
-            let refusal = refusal::not_controller(None);
-            let response = YaktRequest::Nothing.refuse(&refusal);
-            Some(RequestResult { result: Err((refusal, response)), offset: 0, ..reply })
+        Ok((_, None)) => {
+            Some(RequestResult::refused(&YaktRequest::Nothing, refusal::not_controller(None)))
         }
         Err(failure) => failure,
     }

@@ -50,15 +50,7 @@ impl WaitingRequest {
     }
 
     pub(super) fn refuse(self, refusal: Refusal) -> (ReplyCallback, RequestResult) {
-        let response = self.request.refuse(&refusal);
-        (
-            self.reply_callback,
-            RequestResult {
-                result: Err((refusal, response)),
-                offset: 0,
-                times: RequestTimes::default(),
-            },
-        )
+        (self.reply_callback, RequestResult::refused(&*self.request, refusal))
     }
 }
 

@@ -65,6 +65,14 @@ pub struct RequestResult {
     pub times: RequestTimes,
 }
 
+impl RequestResult {
+    /// The result of a request for which nothing was decided.
+    pub(crate) fn refused(request: &dyn AnyWriteRequest, refusal: Refusal) -> Self {
+        let response = request.refuse(&refusal);
+        Self { result: Err((refusal, response)), offset: 0, times: RequestTimes::default() }
+    }
+}
+
 /// Durations of a request within the controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RequestTimes {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use kafka_protocol::error::ResponseError;
 use openraft::async_runtime::WatchReceiver;
-use openraft::{ChangeMembers, Instant, Raft, ReadPolicy};
+use openraft::{ChangeMembers, Instant, Raft};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time;
 
@@ -21,6 +21,7 @@ use crate::controller::voter_change_origins::CHANGE_IN_PROGRESS;
 use crate::environment::spawn;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::latencies::Latencies;
+use crate::quorum::leader_confirmation;
 use crate::quorum::openraft_types::{Member, Membership, StoredMembership, TypeConfig};
 use crate::quorum::peers::link_progress::PeerLinks;
 use crate::refusal::{self, Refusal};
@@ -33,7 +34,7 @@ const LAG_MAX: u64 = 64;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);
 /// A learner that acknowledges no heartbeat for this long is not waited for.
 const LEARNER_TIMEOUT: Duration = Duration::from_secs(5);
-/// A leader with a majority gets its confirmation within this time, even if the answers wait for a slow sync.
+/// A leader with a majority gets its confirmation within this time, beside the measured syncs and round trips.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
 /// A new voter takes four commits, a connection with a login, and the search for the end of its log.
 const ROUNDS_PER_CHANGE: u32 = 6;
@@ -154,8 +155,7 @@ impl MembershipChanges {
 
     /// Whether a majority confirms now that this node leads.
     pub(crate) async fn confirm_leadership(&self) -> bool {
-        let read_barrier = self.raft.ensure_linearizable(ReadPolicy::ReadIndex);
-        time::timeout(CONFIRM_TIMEOUT, read_barrier).await.is_ok_and(|result| result.is_ok())
+        leader_confirmation::confirm_leadership(&self.raft, &self.latencies, CONFIRM_TIMEOUT).await
     }
 
     /// Makes the node a voter with its current directory id and endpoints, whatever the membership contains.

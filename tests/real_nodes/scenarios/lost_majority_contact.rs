@@ -5,6 +5,8 @@ use axum::http::{Method, StatusCode};
 use super::waiting::wait_for_line;
 use super::*;
 
+const CONFIRMED_READS: [&str; 2] = ["/v1/acls?consistent=true", "/readyz"];
+
 #[test]
 fn leader_without_majority_rejects_writes() {
     simulate(Setup::voters(3).with(NO_IDLE_RECORDS), async |cluster| {
@@ -29,12 +31,18 @@ fn leader_without_majority_rejects_writes() {
 /// The leader and one follower are cut off, and know nothing of the next leader. No proposal is in flight.
 #[test]
 fn replaced_leader_allows_no_consistent_read() {
+    for path in CONFIRMED_READS {
+        check_replaced_leader_refuses(path);
+    }
+}
+
+fn check_replaced_leader_refuses(path: &str) {
     simulate(Setup::voters(5).with(NO_IDLE_RECORDS), async |cluster| {
         let (leader, epoch) = cluster.form_quorum().await;
         let mut majority = cluster.others(leader);
         let follower = majority.remove(0);
         let read = async |host| {
-            let response = cluster.send_http(host, Method::GET, "/v1/acls?consistent=true").await;
+            let response = cluster.send_http(host, Method::GET, path).await;
             response.is_some_and(|(status, _)| status == StatusCode::OK)
         };
         sleep_ms(5_000).await;
@@ -46,8 +54,24 @@ fn replaced_leader_allows_no_consistent_read() {
         let (successor, _) = cluster.wait_for_leader_after(epoch).await;
         cluster.write(successor, 1).await;
         assert!(cluster.read(leader, |state| state.quorum.active));
-        assert_eq!(tokio::join!(read(leader), read(follower)), (false, false));
+        assert_eq!(tokio::join!(read(leader), read(follower)), (false, false), "{path}");
         assert!(read(successor).await);
+    });
+}
+
+/// The disks and the links are as slow as the guarantee for writes allows, and every voter syncs without a pause.
+#[test]
+fn slow_majority_confirms_reads() {
+    simulate(Setup { round_trip_ms: 400, sync_ms: 1_000, ..Setup::voters(3) }, async |cluster| {
+        let (leader, epoch) = cluster.form_quorum().await;
+        for path in CONFIRMED_READS {
+            for host in cluster.hosts() {
+                drop(cluster.clients.write(leader, 1));
+                let response = within_ms(5_000, cluster.send_http(host, Method::GET, path)).await;
+                assert_eq!(response.map(|(status, _)| status), Some(StatusCode::OK), "{path}");
+            }
+        }
+        cluster.assert_leads(leader, epoch);
     });
 }
 
