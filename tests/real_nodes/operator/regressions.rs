@@ -71,3 +71,10 @@ fn start_on_an_older_copy_leaves_the_current_directory_usable() {
     plan.setup.voter_count = 5;
     assert_passes(&plan);
 }
+
+/// The removal is refused, and the operator stops the controller anyway. Another host runs with its file.
+#[test]
+fn advice_repairs_a_refused_removal_beside_a_host_with_the_same_id() {
+    let step = Step { slip: Some(CopiedFile), incident: Some(Down(1)), ..Step::of(Remove) };
+    assert_passes(&Plan { outages: vec![Vec::new()], ..plan(Style::InitialControllers, step) });
+}

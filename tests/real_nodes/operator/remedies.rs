@@ -129,15 +129,16 @@ impl Operator<'_> {
         let listed = self.listed.borrow().get(&(id as u64)).copied();
         let node_ids = self.node_ids.borrow();
         let installed = node_ids.iter().filter(|it| *it.1 == id as u64).map(|it| *it.0);
-        let has_data = |host: &Host| {
-            self.observed
-                .borrow()
-                .directories
-                .values()
-                .any(|it| it.path == self.cluster.disk(*host))
+        let observed = self.observed.borrow();
+        let member_directory = observed.committed.directories.get(&(id as u64));
+        // A copied file gives a second host the same id. The status shows the address of the member.
+        let rank = |host: &Host| {
+            let on_disk =
+                observed.directories.iter().filter(|it| it.1.path == self.cluster.disk(*host));
+            on_disk.map(|(directory_id, _)| Some(directory_id) == member_directory).max()
         };
         listed
-            .or_else(|| installed.max_by_key(has_data))
+            .or_else(|| installed.max_by_key(rank))
             .or_else(|| Host::BROKERS.into_iter().find(|it| it.id() == id))
     }
 
