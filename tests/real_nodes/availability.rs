@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `writes` | With a working majority, a write succeeds within [`Group::time_limit`]. |
 //! | `catch-up` | A voter that its leader reaches gets the log, and advances steadily, also on a thin link. |
-//! | `fencing` | A broker that runs and reaches a working leader is not fenced. Nor are most of several that lose only their link to the leader while all voters work. |
+//! | `fencing` | A broker that runs and reaches a working leader is not fenced. Nor are most of several that lose only their link to the leader while each follower works with it. |
 //! | `most brokers` | Most brokers do not stay fenced while they run and reach the same voter of a working majority. |
 //! | `dead broker` | With a working majority, a broker that is paused, killed or reaches no node is fenced within that time limit and a session. |
 //! | `calm` | A leader stays if it belongs to a working majority and half of the brokers run and reach it, or if brokers only pause. |
@@ -313,15 +313,16 @@ impl Checks<'_> {
         let is_established =
             |broker: &Host| cluster.broker_states.serving_time(*broker) > SESSION_TIME;
         // A follower that does not work with the leader cannot report a broker's request, so each request to it delays the hand-over.
-        let do_all_voters_work =
-            self.group(&cluster.hosts()).is_some_and(|group| now - group.since > SESSION_TIME);
+        let works_with_leader = |follower: &Host| {
+            self.group(&[leader.host, *follower]).is_some_and(|it| now - it.since > SESSION_TIME)
+        };
         let has_lost_leader = |broker: &&Host| {
             [(**broker, leader.host), (leader.host, **broker)].into_iter().any(|(from, to)| {
                 let link = world::with(|it| it.network.link(from, to));
                 let changed_at = cluster.faults.borrow().link_changed_at[from.0][to.0];
                 (link.is_cut || link.is_refusing) && now - changed_at > SESSION_TIME_MIN
             }) && !followers.is_empty()
-                && do_all_voters_work
+                && followers.iter().all(works_with_leader)
                 && self.contact_time(**broker, &followers) > SESSION_TIME
                 && !cluster.faults.borrow().has_had_loss[broker.0]
                 && is_established(broker)

@@ -59,7 +59,7 @@ fn check_replaced_leader_refuses(path: &str) {
     });
 }
 
-/// The disks and the links are as slow as the guarantee for writes allows, and every voter syncs without a pause.
+/// The disks and the links are as slow as the guarantee for writes allows, and a write is sent before each read.
 #[test]
 fn slow_majority_confirms_reads() {
     simulate(Setup { round_trip_ms: 400, sync_ms: 1_000, ..Setup::voters(3) }, async |cluster| {
