@@ -227,3 +227,13 @@ fn replica_in_a_failed_directory_is_not_kafkas_choice() {
     let counts = Cluster::run_and_check(&schedule, Variant::Product).checks.election_counts;
     assert!(counts.compared > 0, "{counts:?}");
 }
+
+/// Kafka elects broker 1, which has lost its directory, while YAKt waits for broker 2. Both brokers then crash, and YAKt
+/// no longer knows the last leader. No replica of the partition `min-two-1` has a record.
+#[test]
+fn any_equal_log_can_lead_if_the_last_leader_is_unknown() {
+    let mut schedule = Schedule::for_elections(1_079_293_164_289);
+    schedule.change_files();
+    let counts = Cluster::run_and_check(&schedule, Variant::Product).checks.election_counts;
+    assert!(counts.other_leader > counts.saves_records, "{counts:?}");
+}
