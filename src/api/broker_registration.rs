@@ -17,7 +17,7 @@ use crate::api::WriteRequest;
 use crate::features::{self, gate};
 use crate::ids::{BrokerId, ENDPOINTS_MAX, base64, directory, security_protocol};
 use crate::image::BrokerRegistration;
-use crate::records::{BrokerEndpoint, BrokerFeature, Record, RegisterBrokerRecord};
+use crate::records::{BrokerEndpoint, BrokerFeature, NoOpRecord, Record, RegisterBrokerRecord};
 use crate::refusal::{self, Refusal};
 use crate::rules::leader_eligibility::metadata_version;
 use crate::rules::{
@@ -320,7 +320,13 @@ fn register_new_incarnation(
 ) -> Decision<BrokerRegistrationResponse> {
     let is_clean = existing_broker.is_some_and(|broker| is_clean_restart(request, ctx, broker));
     let decision = Decision::answer(success_response(record.broker_epoch));
-    broker_changes::add_plan(decision, ctx, BrokerChangePlan::restart(ctx, record, is_clean))
+    let plan = BrokerChangePlan::restart(ctx, record, is_clean);
+    let mut decision = broker_changes::add_plan(decision, ctx, plan);
+    if decision.records.is_empty() {
+        // The records of the plan follow later. This one takes the offset, so that no other broker gets it as its epoch.
+        decision.records.push(NoOpRecord {}.into());
+    }
+    decision
 }
 
 #[cfg(test)]
@@ -469,6 +475,23 @@ mod tests {
         assert_eq!((broker.registered_at, broker.log_dirs.len()), (offset, 1));
         // It has no session before its first heartbeat, so another process may take its id.
         assert_eq!(fixture.send_request(&registration_request(3, 2), 4).error_code, 0);
+    }
+
+    #[test]
+    fn registrations_that_wait_for_an_earlier_plan_get_different_epochs() {
+        let mut fixture = TestCluster::new().with_brokers(3).with_topic("t", &[&[1, 2, 3]]);
+        fixture.advance_clocks(2 * fixture.settings.broker_session_timeout_ms);
+        let (broker, kind) = (BrokerId(1), crate::rules::PlanKind::Fence);
+        fixture.soft_state.apply(SoftStateChange::PlanBegun { broker, kind, directories: vec![] });
+        let offset = fixture.image.end_offset();
+        // Broker 4 has no replica, so it does not wait.
+        let epochs = [2, 3, 4].map(|id| {
+            let mut decision = fixture.decide(&registration_request(id, 77), 4).unwrap();
+            assert_eq!(decision.plan.take().is_some(), id != 4);
+            fixture.apply_decision(decision).broker_epoch
+        });
+        assert_eq!(epochs, [offset, offset + 1, offset + 2]);
+        assert!(fixture.image.partitions().all(|it| it.isr_count() == 3));
     }
 
     #[test]
