@@ -246,7 +246,7 @@ impl ControllerLoop {
         }
         self.has_reported_divergence = !diverged_brokers.is_empty();
         let epoch = self.controller.ahead().map_or(0, |ahead| ahead.last_epoch());
-        let followers = self.observers.rows(epoch, self.clock.ticks());
+        let followers = self.observers.rows_at(epoch, (self.clock.ticks(), self.clock.now()));
         let end_offsets = followers.iter().map(|row| (row.id, row.end_offset)).collect();
         let supports_migration = self.raft_client.supports_quorum_transfer();
         self.step(ControllerEvent::BrokerLogs(BrokerLogPositions {

@@ -86,7 +86,7 @@ impl FetchServer {
 
     /// The observers that fetched from this node in this epoch lately, with their positions.
     pub fn observer_rows(&self, epoch: Epoch) -> Vec<ReplicaState> {
-        self.observers.rows(epoch, self.clock.ticks())
+        self.observers.rows_at(epoch, (self.clock.ticks(), self.clock.now()))
     }
 
     /// Answers a Fetch, possibly after a wait. `None` closes the connection. The future can be dropped at any

@@ -1,4 +1,6 @@
 //! The observers that read the log, and their positions, as known to the leader of a term.
+//!
+//! Their times are monotonic, and become wall-clock times when they are read. So a step of the clock does not change their age.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -29,14 +31,17 @@ struct Term {
     observers: BTreeMap<(BrokerId, Uuid), Observer>,
     /// When silent observers were last searched for at the limit.
     last_expiry_check: Option<Ticks>,
+    /// Both clocks at the newest fetch.
+    clocks: (Ticks, Millis),
 }
 
 #[derive(Debug)]
 struct Observer {
-    state: ReplicaState,
+    end_offset: Offset,
     /// The end of the log at its previous fetch.
     previous_log_end: Offset,
     last_fetch_time: Ticks,
+    last_caught_up_time: Option<Ticks>,
 }
 
 impl Observers {
@@ -56,15 +61,16 @@ impl Observers {
         let Some(observer) = term.observer(replica, now) else {
             return;
         };
-        let state = &mut observer.state;
+        let previous_fetch_time = observer.last_fetch_time;
+        observer.last_fetch_time = now.max(previous_fetch_time);
         if offset >= end {
-            state.last_caught_up_ms = now_ms.max(state.last_caught_up_ms);
+            observer.last_caught_up_time = Some(observer.last_fetch_time);
         } else if observer.previous_log_end > 0 && offset >= observer.previous_log_end {
-            state.last_caught_up_ms = state.last_fetch_ms.max(state.last_caught_up_ms);
+            observer.last_caught_up_time = Some(previous_fetch_time);
         }
-        state.end_offset = offset;
-        state.last_fetch_ms = now_ms.max(state.last_fetch_ms);
+        observer.end_offset = offset;
         observer.previous_log_end = end;
+        term.clocks = (now, now_ms);
         drop(term);
         self.diverged_brokers.remove(replica);
     }
@@ -72,7 +78,7 @@ impl Observers {
     /// Whether this replica has fetched successfully in the term `epoch`.
     pub fn has_fetched(&self, epoch: Epoch, replica: (BrokerId, Uuid)) -> bool {
         self.lock_term(epoch).is_some_and(|term| {
-            term.observers.get(&replica).is_some_and(|observer| observer.state.end_offset >= 0)
+            term.observers.get(&replica).is_some_and(|observer| observer.end_offset >= 0)
         })
     }
 
@@ -81,14 +87,31 @@ impl Observers {
         &self.diverged_brokers
     }
 
-    /// All observers that fetched in the term `epoch`, ordered by id.
+    /// All observers that fetched in the term `epoch`, ordered by id. Their times follow the wall clock of the newest fetch.
     pub fn rows(&self, epoch: Epoch, now: Ticks) -> Vec<ReplicaState> {
+        let (fetch_time, fetch_ms) = self.lock().clocks;
+        self.rows_at(epoch, (now, fetch_ms + now.ms_since(fetch_time)))
+    }
+
+    /// The same by the present wall clock.
+    pub(crate) fn rows_at(
+        &self,
+        epoch: Epoch,
+        (now, now_ms): (Ticks, Millis),
+    ) -> Vec<ReplicaState> {
         let Some(mut term) = self.lock_term(epoch) else {
             return Vec::new();
         };
         term.remove_expired(now);
-        let states = term.observers.values().map(|observer| &observer.state);
-        states.filter(|state| state.end_offset >= 0).cloned().collect()
+        let wall_time = |time: Ticks| now_ms - now.ms_since(time);
+        let states = term.observers.iter().map(|(&(id, directory_id), observer)| ReplicaState {
+            id,
+            directory_id,
+            end_offset: observer.end_offset,
+            last_fetch_ms: wall_time(observer.last_fetch_time),
+            last_caught_up_ms: observer.last_caught_up_time.map_or(-1, wall_time),
+        });
+        states.filter(|state| state.end_offset >= 0).collect()
     }
 
     /// The observers of this term; a new term begins without any. `None` if the term is over: the request
@@ -110,18 +133,16 @@ impl Observers {
 impl Term {
     /// The entry of this replica. `None` for consumers, and for unknown observers at the limit.
     fn observer(&mut self, replica: (BrokerId, Uuid), now: Ticks) -> Option<&mut Observer> {
-        let (id, directory_id) = replica;
+        let (id, _) = replica;
         if id.0 < 0 || (!self.observers.contains_key(&replica) && !self.has_capacity(now)) {
             return None;
         }
-        let end_offset = -1;
-        let last_fetch_ms = -1;
-        let last_caught_up_ms = -1;
-        let state = ReplicaState { id, directory_id, end_offset, last_fetch_ms, last_caught_up_ms };
-        let new_observer = Observer { state, previous_log_end: -1, last_fetch_time: now };
-        let observer = self.observers.entry(replica).or_insert(new_observer);
-        observer.last_fetch_time = now;
-        Some(observer)
+        Some(self.observers.entry(replica).or_insert(Observer {
+            end_offset: -1,
+            previous_log_end: -1,
+            last_fetch_time: now,
+            last_caught_up_time: None,
+        }))
     }
 
     /// Whether another observer can be added.
@@ -170,6 +191,22 @@ mod tests {
         assert!(observers.has_fetched(3, REPLICA));
         assert!(observers.rows(4, clock_readings(500).0).is_empty(), "a new term knows nobody");
         assert!(!observers.has_fetched(3, REPLICA));
+    }
+
+    #[test]
+    fn step_of_the_wall_clock_does_not_change_the_age_of_a_fetch() {
+        for step_ms in [-600_000, 600_000] {
+            let observers = Observers::default();
+            let after_step = |ms: i64| (Ticks(ms * 1000), ms + step_ms);
+            let ages_at = |ms| {
+                let row = observers.rows_at(3, after_step(ms)).remove(0);
+                [row.last_fetch_ms, row.last_caught_up_ms].map(|time| ms + step_ms - time)
+            };
+            observers.fetched(3, REPLICA, 10, 10, clock_readings(900_000));
+            assert_eq!(ages_at(907_000), [7_000, 7_000]);
+            observers.fetched(3, REPLICA, 10, 12, after_step(908_000));
+            assert_eq!(ages_at(909_000), [1_000, 9_000]);
+        }
     }
 
     #[test]

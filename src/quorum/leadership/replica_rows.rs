@@ -16,7 +16,7 @@ use crate::quorum::membership::observers::ObserverFeed;
 use crate::quorum::openraft_types::{Member, TypeConfig, kafka_node_id};
 use crate::quorum::peers::identity_check::PeerIdentities;
 use crate::quorum::publisher::Publisher;
-use crate::time_and_random::Clock;
+use crate::time_and_random::{Clock, Ticks};
 
 /// The leader counts as up to date while its own disk is behind by no more than this.
 const OWN_LAG_MS_MAX: Millis = 250;
@@ -41,9 +41,9 @@ pub(crate) struct ReplicaRows {
 /// The last time at which the leader's log ended at an entry that a member has synced by now (`LeaderState.ReplicaState`, 4.3.1).
 #[derive(Debug, Default)]
 pub(crate) struct CaughtUpTime {
-    time: Option<Millis>,
+    time: Option<Ticks>,
     /// The end of the leader's log at some later time, which the member has not reached.
-    next_goal: Option<(Option<u64>, Millis)>,
+    next_goal: Option<(Option<u64>, Ticks)>,
 }
 
 impl CaughtUpTime {
@@ -52,8 +52,8 @@ impl CaughtUpTime {
         &mut self,
         match_index: Option<u64>,
         last_index: Option<u64>,
-        now: Millis,
-    ) -> Option<Millis> {
+        now: Ticks,
+    ) -> Option<Ticks> {
         if let Some((_, time)) = self.next_goal.take_if(|(index, _)| match_index >= *index) {
             self.time = Some(time);
         }
@@ -81,7 +81,10 @@ impl ReplicaRows {
         // The health of the cluster waits for the first response of each voter.
         let responding_count =
             |rows: &[ReplicaState]| rows.iter().filter(|row| row.last_fetch_ms >= 0).count();
+        // After a step back of the clock, the published times would look newer than any request.
+        let now_ms = self.clock.now();
         if self.published_at.is_none_or(|time| now - time >= PUBLISH_INTERVAL)
+            || state.quorum.replicas.iter().any(|row| row.last_fetch_ms > now_ms)
             || responding_count(&rows) != responding_count(&state.quorum.replicas)
         {
             self.published_at = Some(now);
@@ -99,7 +102,7 @@ impl ReplicaRows {
         let (Some(match_ids), Some(heartbeats)) = (&metrics.replication, &metrics.heartbeat) else {
             return Vec::new();
         };
-        let now = self.clock.now();
+        let (ticks, now) = (self.clock.ticks(), self.clock.now());
         let mut last_caught_up = lock(&self.caught_up_times);
         let row = |(id, member): (&u64, &Member)| {
             let is_local = *id == metrics.id;
@@ -112,8 +115,8 @@ impl ReplicaRows {
             let answer_age = self.identities.last_answer_age(*id).filter(|_| is_syncing);
             let last_fetch_ms = last_ack_ms.max(answer_age.map_or(-1, time_before));
             let caught_up_time = last_caught_up.entry(*id).or_default();
-            let caught_up_ms = caught_up_time.update(match_index, metrics.last_log_index, now);
-            let last_caught_up_ms = match caught_up_ms {
+            let caught_up_at = caught_up_time.update(match_index, metrics.last_log_index, ticks);
+            let last_caught_up_ms = match caught_up_at.map(|time| now - ticks.ms_since(time)) {
                 Some(time) if is_local && now - time <= OWN_LAG_MS_MAX => now,
                 Some(time) => time.min(last_ack_ms),
                 None => -1,
@@ -142,7 +145,9 @@ mod tests {
         // A distant member is always behind a busy leader, and yet up to date. Then it gets no more entries.
         let positions =
             [(1, 5, 100), (4, 8, 200), (5, 9, 300), (9, 12, 400), (9, 12, 9_000), (12, 12, 9_100)];
-        let times = positions.map(|(synced, last, now)| time.update(Some(synced), Some(last), now));
+        let times = positions.map(|(synced, last, now)| {
+            time.update(Some(synced), Some(last), Ticks(now)).map(|it| it.0)
+        });
         assert_eq!(times, [None, None, Some(100), Some(300), Some(300), Some(9_100)]);
     }
 }
