@@ -7,6 +7,7 @@ use std::io;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::timeout;
 
@@ -126,23 +127,29 @@ async fn connect_and_check_id(
 }
 
 /// The first attempt that succeeds. The next one begins when one fails, or in parallel after a delay, as in
-/// web browsers.
+/// web browsers. If all fail, the cause is the error of the first one: the other addresses may be former ones, so their
+/// errors show nothing about the member.
 async fn first_successful_attempt<T>(
     attempts: impl IntoIterator<Item = impl Future<Output = Result<T>>>,
     time_limit: Duration,
 ) -> Result<T> {
-    let mut attempts = attempts.into_iter();
+    let mut attempts = attempts.into_iter().enumerate();
     let mut in_flight = FuturesUnordered::new();
-    let mut last_error = anyhow!("the peer has no address");
+    let (mut first_error, mut other_error) = (anyhow!("the peer has no address"), None);
     loop {
-        in_flight.extend(attempts.next());
+        in_flight.extend(attempts.next().map(|(index, it)| it.map(move |result| (index, result))));
         match timeout(time_limit, in_flight.next()).await {
-            Ok(Some(Ok(value))) => return Ok(value),
-            Ok(Some(Err(error))) => last_error = error,
-            Ok(None) => return Err(last_error),
+            Ok(Some((_, Ok(value)))) => return Ok(value),
+            Ok(Some((0, Err(error)))) => first_error = error,
+            Ok(Some((_, Err(error)))) => other_error = Some(error),
+            Ok(None) => break,
             Err(_) => {}
         }
     }
+    let Some(other_error) = other_error else { return Err(first_error) };
+    Err(first_error.context(format!(
+        "at another known address: {other_error:#}; at its address in the quorum"
+    )))
 }
 
 #[cfg(test)]
@@ -187,8 +194,8 @@ mod tests {
         member
     }
 
-    /// Whether node 2 is found if the membership has one address and the configuration another.
-    async fn can_connect(member: &Member, configured_member: &Member) -> bool {
+    /// What a connection shows of node 2 if the membership has one address and the configuration another.
+    async fn contact(member: &Member, configured_member: &Member) -> PeerContact {
         let configured_members = BTreeMap::from([(2, configured_member.clone())]);
         let identities = PeerIdentities::new(
             "c".to_owned(),
@@ -202,7 +209,8 @@ mod tests {
             2,
             PeerReply { identity: other_replica, status: PeerStatus::OtherIdentity },
         );
-        connect_to_member(&identities, 2, member.clone(), WAIT_TIMEOUT).await.is_ok()
+        let result = connect_to_member(&identities, 2, member.clone(), WAIT_TIMEOUT).await;
+        result.err().as_ref().map_or(PeerContact::Answers, contact_after)
     }
 
     #[tokio::test]
@@ -211,9 +219,10 @@ mod tests {
         let other_peer = spawn_peer(3, PeerStatus::OtherIdentity).await;
         let other_cluster = spawn_peer(2, PeerStatus::OtherCluster).await;
         for reused_address in [other_peer, other_cluster] {
-            assert!(can_connect(&wiped_peer, &reused_address).await);
-            assert!(can_connect(&reused_address, &wiped_peer).await);
-            assert!(!can_connect(&reused_address, &member_at_port(1)).await);
+            assert_eq!(contact(&wiped_peer, &reused_address).await, PeerContact::Answers);
+            assert_eq!(contact(&reused_address, &wiped_peer).await, PeerContact::Answers);
+            assert_eq!(contact(&reused_address, &member_at_port(1)).await, PeerContact::OtherNode);
+            assert_eq!(contact(&member_at_port(1), &reused_address).await, PeerContact::ClosedPort);
         }
     }
 
@@ -236,7 +245,10 @@ mod tests {
         assert_eq!(result.unwrap(), 2);
         let error =
             run_attempts(vec![failing_attempt(), failing_attempt()], NEVER).await.unwrap_err();
-        assert_eq!(error.to_string(), "refused");
+        assert_eq!(
+            format!("{error:#}"),
+            "at another known address: refused; at its address in the quorum: refused"
+        );
         assert!(
             run_attempts(Vec::new(), NEVER).await.unwrap_err().to_string().contains("no address")
         );
