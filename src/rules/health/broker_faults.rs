@@ -138,8 +138,12 @@ fn running_brokers(
     let requests = fetches.chain(&evidence.heartbeat_times).filter(|(id, time)| {
         // The last requests of a broker that has shut down can follow its fencing.
         let broker = cluster.view.image.broker(**id);
+        // A timestamp in the future is from a wrong clock, and does not show that the record has followed the request.
+        let since_request = **time..=cluster.now;
         cluster.now - **time <= CONTACT_AGE_MS_MAX
-            && broker.is_none_or(|it| !it.in_controlled_shutdown && **time > it.stamp.time)
+            && broker.is_none_or(|it| {
+                !it.in_controlled_shutdown && !since_request.contains(&it.stamp.time)
+            })
     });
     requests.map(|(id, _)| *id).collect()
 }

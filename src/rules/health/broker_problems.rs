@@ -94,7 +94,7 @@ impl<'a> BrokerProblems<'a> {
         let fact =
             "A log directory of {broker} has changed, so its replicas may be complete or empty.";
         let problem = problem.state(sentence_about(fact, changed_brokers())).advise(ShowElection);
-        let lost_brokers = awaited_brokers().filter(|id| self.may_be_down(*id));
+        let lost_brokers = awaited_brokers().filter(|id| self.can_be_given_up(*id));
         Some(
             problem
                 .advise(ElectNamedBroker.at(changed_brokers()))
@@ -132,9 +132,7 @@ impl<'a> BrokerProblems<'a> {
         let mut remedies = Vec::from_iter(RepairCause.at(causes));
         remedies.extend(self.remedies_for_absent(absent_brokers.iter().copied()));
         // A registered broker has this remedy in its own problem.
-        let is_gone = |id: &BrokerId| {
-            self.has_commands && self.image.broker(*id).is_none() && self.may_be_down(*id)
-        };
+        let is_gone = |id: &BrokerId| self.image.broker(*id).is_none() && self.can_be_given_up(*id);
         remedies.extend(ReplaceBroker.at(absent_brokers.into_iter().filter(is_gone)));
         remedies.extend(CheckBrokerHosts.at(linked_brokers));
         remedies.extend(WaitForReplicas.at(catching_up));
@@ -274,7 +272,7 @@ impl<'a> BrokerProblems<'a> {
         }
         // A broker may have changed its login.
         let claims = NodeReport::claims(self.evidence.reports, self.image, true);
-        let lost_brokers = brokers().filter(|id| self.has_commands && self.may_be_down(*id));
+        let lost_brokers = brokers().filter(|id| self.can_be_given_up(*id));
         let problem = problem.state(claims).advise_all(self.remedies_for_absent(brokers()));
         Some(problem.advise(ReplaceBroker.at(lost_brokers)))
     }
@@ -324,6 +322,11 @@ impl<'a> BrokerProblems<'a> {
     /// Whether nothing proves that a process of this broker runs. Any client on its host can cause a failed login.
     fn may_be_down(&self, id: BrokerId) -> bool {
         matches!(self.action_for(id), StartBrokers | CheckBrokers | CorrectBrokerLogin)
+    }
+
+    /// Whether the remedies for a lost broker apply. Only the active controller would see that the broker runs.
+    fn can_be_given_up(&self, id: BrokerId) -> bool {
+        self.has_commands && self.evidence.cluster.view.quorum.active && self.may_be_down(id)
     }
 
     /// Whether nothing even suggests that it runs.

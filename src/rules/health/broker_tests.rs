@@ -11,11 +11,13 @@ use crate::ids::directory;
 use crate::ids::{BrokerId, ConfigResource};
 use crate::records::batch::Batch;
 use crate::records::{
-    BrokerEndpoint, BrokerRegistrationChangeRecord, PartitionChangeRecord, Record,
+    BrokerEndpoint, BrokerRegistrationChangeRecord, NoOpRecord, PartitionChangeRecord, Record,
     RegisterBrokerRecord,
 };
 use crate::rules::broker_changes::change_of;
 use crate::rules::test_cluster::{TestCluster, broker_ids, topic_id};
+
+const DAY_MS: i64 = 86_400_000;
 
 /// A cluster whose log is read as a node reads it.
 struct WatchedCluster {
@@ -365,4 +367,48 @@ fn observer_needs_a_recent_fetch_of_each_broker() {
     let mut watched = WatchedCluster::new();
     watched.cluster.quorum.node_id = -1;
     assert!(watched.names().contains(&"unconfirmed_brokers 1,2,3,4".to_owned()));
+}
+
+#[test]
+fn node_without_a_leader_does_not_advise_to_give_up_a_broker() {
+    let mut watched = WatchedCluster::new();
+    watched.commit(PartitionChangeRecord { leader: -1, ..isr_change(0, &[], &[3]) }, false);
+    watched.set_fenced(3, 1, false);
+    let can_lose_records = |watched: &WatchedCluster| {
+        ["offline_partitions", "fenced_brokers"].map(|it| watched.hint(it).contains("can lose"))
+    };
+    assert_eq!(can_lose_records(&watched), [true, true]);
+    (watched.cluster.quorum.leader, watched.cluster.quorum.active) = (None, false);
+    assert_eq!(can_lose_records(&watched), [false, false]);
+}
+
+#[test]
+fn broker_that_was_fenced_under_a_wrong_clock_is_seen_to_run() {
+    let mut watched = WatchedCluster::new();
+    watched.cluster.now += DAY_MS;
+    watched.set_fenced(1, 1, false);
+    watched.cluster.now -= DAY_MS;
+    watched.evidence.heartbeat_times.insert(BrokerId(1), watched.cluster.now);
+    assert!(watched.hint("fenced_brokers").starts_with("Broker 1 runs"));
+    watched.cluster.advance_clocks(CONTACT_AGE_MS_MAX + 1);
+    assert!(watched.hint("fenced_brokers").starts_with("Check whether broker 1 runs."));
+}
+
+#[test]
+fn events_under_a_wrong_clock_count_from_its_correction() {
+    let mut watched = WatchedCluster::new();
+    watched.cluster.now += DAY_MS;
+    [1, -1, 1, -1, 1, -1].into_iter().for_each(|fenced| watched.set_fenced(4, fenced, false));
+    let change = isr_change(1, &[3, 1, 2], &[]);
+    watched.commit(PartitionChangeRecord { leader: 3, leader_recovery_state: 1, ..change }, false);
+    watched.set_isr(0, &[1], &[2, 3]);
+    watched.cluster.now -= DAY_MS;
+    watched.commit(NoOpRecord {}, false);
+    let problems = ["isolated_leaders 1", "flapping_brokers 4", "unclean_elections t-1"];
+    let mut shown_after = |ms| {
+        watched.cluster.advance_clocks(ms);
+        problems.map(|it| watched.names().contains(&it.to_owned()))
+    };
+    assert_eq!(shown_after(DROP_AGE_MS_MIN), [true, true, true]);
+    assert_eq!(shown_after(RECENT_MS), [true, false, false]);
 }

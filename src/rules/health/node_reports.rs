@@ -156,10 +156,10 @@ fn diagnose_finding(reports: &[NodeReport], name: &str) -> Option<Diagnosis> {
         StalledCommits => (&[CheckControllerDisks, CheckControllerLinks], Vec::new()),
         UnreachableAddresses => (&[CorrectAdvertisedAddress, CheckControllerLinks], Vec::new()),
         FrequentElections => (&[CheckControllerPauses], Vec::new()),
+        WrongClocks => (&[SynchronizeClocks], Vec::new()),
         SlowDisks | DamagedStorage => (&[CheckControllerDisks], ids),
         SlowLinks => (&[CheckControllerLinks], ids),
         NameResolution => (&[CheckNameServers], ids),
-        WrongClocks => (&[SynchronizeClocks], ids),
         _ => (&[ReadControllerLogs], ids),
     };
     let observations = reports.take(NAMED_MAX).filter_map(|report| {

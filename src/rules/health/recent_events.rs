@@ -160,6 +160,11 @@ impl RecentEvents {
         });
         self.failure_times.retain(|broker, _| image.broker(*broker).is_some());
         self.stopping_brokers.retain(|broker| image.broker(*broker).is_some());
+        // If the leader has corrected the time of the log, earlier events count from that correction.
+        let times = (self.drops.values_mut().map(|drop| &mut drop.time))
+            .chain(self.failure_times.values_mut().flatten())
+            .chain([&mut self.last_unclean_time]);
+        times.for_each(|time| *time = image.last_time().min(*time));
     }
 
     /// Whether this leader has removed this follower from an ISR, although the follower has been active all along.

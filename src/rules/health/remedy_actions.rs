@@ -80,7 +80,8 @@ remedy_actions! {
     CorrectAdvertisedAddress, "correct_advertised_address", Harmless,
         "If advertised.listeners of that voter is wrong, correct it, and restart the voter.";
     CheckNameServers, "check_name_servers", Harmless, "Check the name servers of {controller}.";
-    SynchronizeClocks, "synchronize_clocks", Harmless, "Synchronize the {clock|clocks} of {controller}, for example with NTP.";
+    SynchronizeClocks, "synchronize_clocks", Harmless,
+        "Synchronize the clocks of all controllers, for example with NTP. A majority of them can be wrong, too.";
     FreeDiskSpace, "free_disk_space", Harmless,
         "Free space on the metadata {disk|disks} of {controller}, but delete none of a controller's files.";
     ReplaceCertificate, "replace_certificate", Harmless,
