@@ -114,7 +114,7 @@ impl Cluster {
         self.count_election(&election);
         let mut findings = Vec::new();
         // YAKt stores no last leader if Kafka may have elected a replica with a new directory during the outage.
-        let is_last_leader_unknown = choice.is_some_and(|it| {
+        let is_last_leader_unknown = current_choice.is_some_and(|it| {
             it.rule == KafkaRule::LastKnownLeader
                 && self.has_new_directory(it.broker, key)
                 && image.partition(key.0, key.1).is_some_and(|it| it.last_known_elr().is_empty())

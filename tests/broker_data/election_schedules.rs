@@ -203,18 +203,11 @@ fn replica_in_a_failed_directory_is_not_kafkas_choice() {
         (28_643, Fault::DirectoryFailure, 1, Target::Leader, 5_000),
         (36_536, Fault::DirectoryFailure, 2, Target::Leader, 50_000),
     ];
-    let event = |(at_ms, fault, broker, target, duration_ms)| FaultEvent {
-        at_ms,
-        fault,
-        broker,
-        target,
-        duration_ms,
-    };
     let schedule = Schedule {
         replay_option: "--seed",
         seed: 0,
         topics: &ELECTION_TOPICS,
-        events: events.map(event).into(),
+        events: events.map(fault_event).into(),
         has_elr: true,
         can_query: true,
         replays_early: true,
@@ -232,8 +225,36 @@ fn replica_in_a_failed_directory_is_not_kafkas_choice() {
 /// no longer knows the last leader. No replica of the partition `min-two-1` has a record.
 #[test]
 fn any_equal_log_can_lead_if_the_last_leader_is_unknown() {
-    let mut schedule = Schedule::for_elections(1_079_293_164_289);
-    schedule.change_files();
+    let events = [
+        (4_500, Fault::CutFromPeers, 2, Target::Broker, 35_000),
+        (19_408, Fault::StopAnd(FileChange::RemoveDirectory), 2, Target::Leader, 50_000),
+        (25_400, Fault::StopAnd(FileChange::RemoveDirectory), 1, Target::Leader, 5_000),
+        (32_695, Fault::CrashAnd(FileChange::TrimLogs), 0, Target::Leader, 12_000),
+        (35_452, Fault::CrashAnd(FileChange::TrimLogs), 0, Target::Leader, 20_000),
+        (35_582, Fault::Crash, 2, Target::Broker, 20_000),
+        (39_401, Fault::Crash, 2, Target::Broker, 12_000),
+        (41_663, Fault::Crash, 2, Target::Broker, 20_000),
+    ];
+    let schedule = Schedule {
+        replay_option: "--schedule",
+        seed: 1_079_293_164_289,
+        topics: &ELECTION_TOPICS,
+        events: events.map(fault_event).into(),
+        has_elr: true,
+        can_query: true,
+        replays_early: false,
+        has_pauses: true,
+        retention_ms: None,
+        operator_delay_ms: Some(4_641),
+        directory_count: 1,
+        heartbeat_phases_ms: [295, 619, 203, 358],
+    };
     let counts = Cluster::run_and_check(&schedule, Variant::Product).checks.election_counts;
     assert!(counts.other_leader > counts.saves_records, "{counts:?}");
+}
+
+fn fault_event(
+    (at_ms, fault, broker, target, duration_ms): (i64, Fault, usize, Target, i64),
+) -> FaultEvent {
+    FaultEvent { at_ms, fault, broker, target, duration_ms }
 }
