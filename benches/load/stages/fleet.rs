@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use testkit::cluster::{Cluster, Environment, Subject, quorum_state};
 use tokio::time::timeout;
 use yakt::records::Record;
@@ -44,8 +44,8 @@ const OBSERVER_FAILURES_MAX: u32 = 10;
 
 /// For Apache's controller this is a result, and for YAKt a failure of the stage.
 #[derive(Debug, thiserror::Error)]
-#[error("did not fence {broker_count} silent brokers within {} s", FENCING_TIMEOUT.as_secs())]
-struct FencingTimedOut {
+#[error("the fencing of {broker_count} silent brokers could not be measured")]
+struct FencingFailed {
     broker_count: usize,
 }
 
@@ -70,8 +70,8 @@ pub(super) async fn measure_fleet(
         let mut record =
             |name: &str, value| results.record(subject, &format!("fleet.{size}.{name}"), value);
         match measure_size(subject, &env, workload.fleet_size, partitions, &mut record).await {
-            Err(error) if subject != Subject::Yakt && error.is::<FencingTimedOut>() => {
-                results.add_remark_about(subject, format!("Apache's controllers {error}."));
+            Err(error) if subject != Subject::Yakt && error.is::<FencingFailed>() => {
+                results.add_remark_about(subject, format!("With Apache's controllers, {error:#}."));
             }
             outcome => outcome?,
         }
@@ -113,9 +113,12 @@ async fn measure_size(
     let rack = (1..=broker_count).filter(|id| id % RACKS == 0).collect();
     for (name, ids) in [("broker", one_broker), ("rack", rack)] {
         tokio::time::sleep(REST_DELAY).await;
-        let timed_out = FencingTimedOut { broker_count: ids.len() };
+        let failure = FencingFailed { broker_count: ids.len() };
         let fencing = time_fencing(&mut cluster, &fleet, writer, ids);
-        let (delay_ms, write_ms) = timeout(FENCING_TIMEOUT, fencing).await.or(Err(timed_out))??;
+        let result = timeout(FENCING_TIMEOUT, fencing).await;
+        let result =
+            result.unwrap_or_else(|_| bail!("it took over {} s", FENCING_TIMEOUT.as_secs()));
+        let (delay_ms, write_ms) = result.context(failure)?;
         record(name, delay_ms);
         if let Some(write_ms) = write_ms {
             record(&format!("{name}.write"), write_ms);
