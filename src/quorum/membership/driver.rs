@@ -77,7 +77,7 @@ impl MembershipDriver {
 
     async fn run(self, mut machine: MembershipMachine) -> Result<()> {
         let (mut signs, mut wait_reason) = (self.identities.watch_signs(), WaitReason::new());
-        let mut running = FuturesUnordered::new();
+        let (mut running, mut metrics) = (FuturesUnordered::new(), self.raft.server_metrics());
         loop {
             let (facts, now) = (self.facts(), Instant::now());
             for task in machine.step(&facts, now) {
@@ -95,6 +95,8 @@ impl MembershipDriver {
                     }
                 }
                 _ = signs.changed() => {}
+                // The health needs each new membership at once.
+                Ok(()) = metrics.changed() => {}
                 () = sleep(if is_calm { STEP_INTERVALS.0 } else { STEP_INTERVALS.1 }) => {}
             }
         }

@@ -80,6 +80,9 @@ fn each_missing_piece_of_evidence_prevents_health() {
     assert_eq!(claims(|it| it.reports.truncate(2)), "voters_have_no_fault Unknown");
     assert_eq!(claims(|it| it.replicas.truncate(2)), "voters_follow Refuted");
     assert_eq!(claims(|it| it.quorum.joining_members = broker_ids(&[4])), "voters_follow Refuted");
+    let uncommitted_vote =
+        claims(|it| it.quorum.voter_sets.push(broker_ids(&[3000, 3001, 3002, 4])));
+    assert_eq!(uncommitted_vote, "voters_follow Refuted");
     assert_eq!(claims(|it| it.brokers.heartbeat_times.clear()), "brokers_work Unknown");
     assert_eq!(claims(|it| it.brokers = BrokerEvidence::default()), "brokers_work Unknown");
     (cluster.quorum.active, cluster.quorum.leader) = (false, Some(BrokerId(3001)));
@@ -134,6 +137,18 @@ fn remedy_without_a_leader_follows_from_the_answers_of_the_voters() {
     );
     assert!(!actions(&with(Answers, ClosedPort)).contains("recover"));
     expect!["A majority of the voters must run on their own directories, and reach each other. Controllers 3001, 3002 run on an empty or another data directory, and cannot vote. Controller 3000 has a copy of the metadata. If controllers 3001, 3002 still have their disks, stop all of them, mount these disks or correct log.dirs, and start them. Only if a majority of the voters has lost its disks permanently, use `yakt recover`: see docs/lost-quorum.md. That can lose the changes that the chosen copy of the metadata lacks."].assert_eq(&with(OtherDirectory, OtherDirectory).health.problems[0].hint);
+}
+
+#[test]
+fn voter_that_answers_and_acknowledges_nothing_may_have_a_hanging_disk() {
+    let result = assess_after(&healthy_cluster(), |it| {
+        it.replicas.truncate(2);
+        it.quorum.contacts.insert(BrokerId(3002), PeerContact::Answers);
+    });
+    assert_eq!(
+        actions(&result),
+        "read_controller_logs [3002], check_controller_disks [3002], check_controller_links [3002]"
+    );
 }
 
 #[test]

@@ -10,7 +10,7 @@ use super::evidence::HealthEvidence;
 use super::is_observer;
 use super::problem_kinds::ProblemKind::*;
 use super::remedies::sentence_about;
-use super::remedy_actions::RemedyAction::*;
+use super::remedy_actions::RemedyAction::{self, *};
 use crate::ids::{BrokerId, Millis, QuorumView, ReplicaState};
 use crate::observations::quorum_observation::PeerContact;
 
@@ -20,6 +20,8 @@ pub(super) const VOTER_FETCH_TIMEOUT_MS: Millis = 5_000;
 pub(crate) const FIRST_RESPONSE_WAIT_MS_MAX: Millis = 1_000;
 /// A report that is older than this does not count any more, and one that is missing for as long will not come.
 pub(crate) const REPORT_AGE_MS_MAX: Millis = 20_000;
+/// The request that a voter has answered needs no sync and no large packet, so it does not show these faults.
+const CHECKS_OF_ANSWERING_VOTERS: [RemedyAction; 2] = [CheckControllerDisks, CheckControllerLinks];
 
 pub(super) struct ControllerProblems<'a> {
     evidence: &'a HealthEvidence<'a>,
@@ -147,11 +149,9 @@ impl<'a> ControllerProblems<'a> {
             );
             return problem.state(survivor).advise(may_be_lost.then(|| RecoverQuorum.into()));
         }
-        // An election takes a moment. Requests that need no sync and no large packet do not show why it takes longer.
-        problem.advise_all(
-            [AskAgain, ReadControllerLogs, CheckControllerDisks, CheckControllerLinks]
-                .map(Into::into),
-        )
+        // An election takes a moment.
+        let problem = problem.advise(AskAgain).advise(ReadControllerLogs);
+        problem.advise_all(CHECKS_OF_ANSWERING_VOTERS.map(Into::into))
     }
 
     fn offline_controllers(&self, ids: &[BrokerId]) -> Option<Diagnosis> {
@@ -199,7 +199,13 @@ impl<'a> ControllerProblems<'a> {
                     ReadControllerLogs,
                 ),
             };
-            problem = problem.state(sentence_about(fact, ids.clone())).advise(action.at(ids));
+            problem =
+                problem.state(sentence_about(fact, ids.clone())).advise(action.at(ids.clone()));
+            if contact == PeerContact::Answers {
+                problem = problem.advise_all(
+                    CHECKS_OF_ANSWERING_VOTERS.iter().filter_map(|it| it.at(ids.clone())),
+                );
+            }
         }
         problem
     }
@@ -228,7 +234,10 @@ impl<'a> ControllerProblems<'a> {
                 None | Some(PeerContact::Answers | PeerContact::OtherDirectory)
             )
         };
-        let members = self.evidence.quorum.joining_members.iter().copied();
+        // The newest membership has the vote of a member before that is committed.
+        let observed = &self.evidence.quorum;
+        let next_voters = observed.voter_sets.last().into_iter().flatten();
+        let members = observed.joining_members.iter().chain(next_voters).copied();
         let lacks_vote = |id| self.quorum.voters.iter().all(|voter| voter.id != id);
         members
             .filter(|id| self.quorum.active && lacks_vote(*id) && runs(*id) == is_running)
