@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::plan::Style;
 use super::{Operator, sleep_ms};
 use crate::ids::{Epoch, Uuid};
 use crate::real_nodes_sim::hosts::Host;
@@ -137,8 +138,12 @@ impl Operator<'_> {
                     .first()
                     .is_some_and(|it| !self.writes_at(host).contains(it))
             {
+                // As in Kafka, a node can join the log that another node has begun with `--standalone`, and lead it later.
+                let has_joined = self.plan.style == Style::Standalone
+                    && observed.has_other_log
+                    && quorum.voters.len() > 1;
                 observed.has_other_log = true;
-                if directory.has_met_log {
+                if directory.has_met_log && !has_joined {
                     world::fail(
                         "second log",
                         format_args!("{host} has met the log, and leads another"),
