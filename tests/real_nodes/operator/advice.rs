@@ -69,7 +69,12 @@ impl Operator<'_> {
             Err(error) => {
                 let (problem, action) =
                     (format!("{error:#}"), RemedyAction::CheckControllers.name().to_owned());
-                (-1, vec![AdvisedRemedy { problem, action, ..AdvisedRemedy::default() }])
+                let leader =
+                    unreachable_leader().filter(|_| problem.contains("removed controller"));
+                let remedy = AdvisedRemedy { problem, action, ..AdvisedRemedy::default() };
+                let for_leader =
+                    leader.map(|id| AdvisedRemedy { targets: vec![id], ..remedy.clone() });
+                (-1, [remedy].into_iter().chain(for_leader).collect())
             }
         }
     }
@@ -122,6 +127,13 @@ impl Operator<'_> {
         }
         self.observed.borrow_mut().retired_host = None;
     }
+}
+
+/// The leader that the newest such error in the logs names. A removed controller without a leader gives no status.
+fn unreachable_leader() -> Option<i32> {
+    let message = "cannot connect to the leader, controller ";
+    let line = world::logged_lines(message).pop()?;
+    line.split_once(message)?.1.split(':').next()?.parse().ok()
 }
 
 pub(super) fn action_of(remedy: &AdvisedRemedy) -> RemedyAction {
