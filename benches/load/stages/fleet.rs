@@ -49,6 +49,11 @@ struct FencingFailed {
     broker_count: usize,
 }
 
+/// Overload does not explain this, so it fails the stage for both subjects.
+#[derive(Debug, thiserror::Error)]
+#[error("the observer has not read valid records with new leaders")]
+struct UnexpectedRecords;
+
 pub(super) async fn measure_fleet(
     subject: Subject,
     env: &Environment,
@@ -70,6 +75,7 @@ pub(super) async fn measure_fleet(
         let mut record =
             |name: &str, value| results.record(subject, &format!("fleet.{size}.{name}"), value);
         match measure_size(subject, &env, workload.fleet_size, partitions, &mut record).await {
+            Err(error) if error.is::<UnexpectedRecords>() => return Err(error),
             Err(error) if subject != Subject::Yakt && error.is::<FencingFailed>() => {
                 results.add_remark_about(subject, format!("With Apache's controllers, {error:#}."));
             }
@@ -199,12 +205,12 @@ async fn time_fencing(
         arrived_at = Instant::now();
         observer.send_fetch().await?;
         for bytes in batches {
-            for batch in Batch::split(bytes, CutTail::Refuse)? {
+            for batch in Batch::split(bytes, CutTail::Refuse).context(UnexpectedRecords)? {
                 position = (batch.next_offset(), batch.epoch());
                 if batch.is_control() {
                     continue;
                 }
-                for record in batch.decode()? {
+                for record in batch.decode().context(UnexpectedRecords)? {
                     match record {
                         Record::PartitionChange(change) if change.leader >= 0 => {
                             new_leader_count += 1;
@@ -218,7 +224,7 @@ async fn time_fencing(
             }
         }
     }
-    ensure!(new_leader_count > 0, "no partition has a new leader");
+    ensure!(new_leader_count > 0, UnexpectedRecords);
     let writes = if failure_count == 0 { Some(canary.stop().await?) } else { None };
     let longest_write_ms = writes.map(|writes| request_latencies(&writes).quantile_ms(1.0));
     Ok((signed_delay_ms(session_end, arrived_at), longest_write_ms))
