@@ -138,7 +138,7 @@ impl Operator<'_> {
                     .first()
                     .is_some_and(|it| !self.writes_at(host).contains(it))
             {
-                // As in Kafka, a node can join the log that another node has begun with `--standalone`, and lead it later.
+                // A node can join the log that another node has begun with `--standalone`, and lead it later.
                 let has_joined = self.plan.style == Style::Standalone
                     && observed.has_other_log
                     && quorum.voters.len() > 1;

@@ -5,6 +5,7 @@ use super::plan::Procedure::*;
 use super::plan::Slip::*;
 use super::plan::{Plan, Step, Style};
 use crate::real_nodes_sim::cluster::Setup;
+use crate::real_nodes_sim::faults::FaultKind;
 use crate::real_nodes_sim::search::SearchedSchedule;
 
 fn plan(style: Style, step: Step) -> Plan {
@@ -17,6 +18,11 @@ fn plan(style: Style, step: Step) -> Plan {
         steps: vec![step],
         outages: Vec::new(),
     }
+}
+
+fn plan_of_four_joining_voters(seed: u64, round_trip_ms: u64, step: Step) -> Plan {
+    let setup = Setup { broker_count: 0, round_trip_ms, ..Setup::voters(4) };
+    Plan { seed, setup, joins_automatically: true, ..plan(Style::Standalone, step) }
 }
 
 fn slow(step: Step) -> Step {
@@ -77,4 +83,20 @@ fn start_on_an_older_copy_leaves_the_current_directory_usable() {
 fn advice_repairs_a_refused_removal_beside_a_host_with_the_same_id() {
     let step = Step { slip: Some(CopiedFile), incident: Some(Down(1)), ..Step::of(Remove) };
     assert_passes(&Plan { outages: vec![Vec::new()], ..plan(Style::InitialControllers, step) });
+}
+
+#[test]
+fn erased_node_may_lead_the_new_log_that_it_has_joined() {
+    let (slip, incident) = (Some(EmptyDirectory(35)), Some(Down(3)));
+    let step = Step { target: 1, pause_ms: 7_000, slip, incident, ..Step::of(ReplaceDisksInTurn) };
+    assert_passes(&plan_of_four_joining_voters(974_222, 70, step));
+}
+
+#[test]
+fn logs_of_removed_controllers_name_the_last_voter() {
+    let incident = Some(Fault { kind: FaultKind::Pause, target: 0, at_ms: 195, ms: 15_000 });
+    let step = Step { pause_ms: 20_000, slip: Some(AllHosts), incident, ..Step::of(Remove) };
+    let mut plan = plan_of_four_joining_voters(974_793, 300, step);
+    (plan.setup.sync_ms, plan.outages) = (30, vec![Vec::new()]);
+    assert_passes(&plan);
 }

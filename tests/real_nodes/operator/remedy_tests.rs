@@ -100,7 +100,7 @@ fn each_remedy_is_performed_by_a_test() {
             Delay(2_000),
             Controller(Kill, 2),
         ],
-        &[Controller(Kill, 0), Controller(Cut, 1)],
+        &[Controller(Kill, 0), Controller(Cut, 1), Controller(ClockStep { ms: 600_000 }, 2)],
         // The only controller with the right time differs from the majority.
         &[1, 2].map(|index| Controller(ClockStep { ms: 600_000 }, index)),
         &[Controller(SlowSyncs { ms: 3_000 }, 1), Controller(LargePacketsDropped, 2)],
