@@ -1,6 +1,6 @@
 //! Simulates brokers at the protocol level: they register, send heartbeats, and are unfenced.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -96,7 +96,8 @@ impl FakeBrokers {
             groups.map(|group| register_brokers(address, &cluster.id, group, rack_count));
         let mut brokers: Vec<Broker> = try_join_all(registrations).await?.concat();
         brokers.sort_unstable_by_key(|broker| broker.id);
-        let addresses = cluster.nodes.iter().map(|node| node.address.clone()).collect();
+        let addresses =
+            cluster.nodes.iter().map(|node| (node.id(), node.address.clone())).collect();
         let stopped_brokers = StoppedBrokers::default();
         let heartbeat_task =
             tokio::spawn(send_heartbeats(addresses, brokers.clone(), Arc::clone(&stopped_brokers)));
@@ -205,7 +206,7 @@ async fn unfence_broker(client: &mut Client, broker: Broker) -> Result<()> {
 
 /// Keeps every session alive at whichever controller leads. Where none does, the sessions run.
 async fn send_heartbeats(
-    addresses: Vec<String>,
+    addresses: BTreeMap<i32, String>,
     brokers: Vec<Broker>,
     stopped_brokers: StoppedBrokers,
 ) {
@@ -232,10 +233,10 @@ fn lock_stopped_brokers(stopped_brokers: &StoppedBrokers) -> MutexGuard<'_, BTre
     stopped_brokers.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-async fn connect_to_leader(addresses: &[String]) -> Option<Client> {
-    for address in addresses {
-        if testkit::cluster::quorum_state(address).await.is_ok() {
-            return Client::connect(address).await.ok();
+async fn connect_to_leader(addresses: &BTreeMap<i32, String>) -> Option<Client> {
+    for address in addresses.values() {
+        if let Ok(state) = testkit::cluster::quorum_state(address).await {
+            return Client::connect(addresses.get(&state.leader_id.0)?).await.ok();
         }
     }
     None

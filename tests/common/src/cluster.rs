@@ -434,7 +434,7 @@ impl Drop for Node {
     }
 }
 
-/// The quorum as this node knows it; only a leader answers.
+/// The quorum as its leader knows it. A follower of YAKt forwards the request, and one of Apache's rejects it.
 pub async fn quorum_state(address: &str) -> Result<QuorumState> {
     let topic = TopicData::default()
         .with_topic_name(TopicName(StrBytes::from_static_str("__cluster_metadata")))
