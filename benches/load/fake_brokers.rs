@@ -13,7 +13,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use testkit::client::{Client, check_error_code};
-use testkit::cluster::{Cluster, Environment, Subject};
+use testkit::cluster::{Cluster, Environment, Subject, find_leader_id};
 use tokio::task::JoinHandle;
 use uuid::Uuid;
 
@@ -234,10 +234,6 @@ fn lock_stopped_brokers(stopped_brokers: &StoppedBrokers) -> MutexGuard<'_, BTre
 }
 
 async fn connect_to_leader(addresses: &BTreeMap<i32, String>) -> Option<Client> {
-    for address in addresses.values() {
-        if let Ok(state) = testkit::cluster::quorum_state(address).await {
-            return Client::connect(addresses.get(&state.leader_id.0)?).await.ok();
-        }
-    }
-    None
+    let leader_id = find_leader_id(addresses.values()).await?;
+    Client::connect(addresses.get(&leader_id)?).await.ok()
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use testkit::cluster::quorum_state;
+use testkit::cluster::find_leader_id;
 
 use crate::log::Log;
 use crate::node::{Fault, Node, QuorumConfig};
@@ -160,15 +160,12 @@ impl<'a> Cluster<'a> {
     async fn wait_for_leader(&mut self) -> Result<String> {
         let start = Instant::now();
         while start.elapsed() < LEADER_TIMEOUT {
-            for index in 0..self.nodes.len() {
-                self.nodes[index].ensure_alive()?;
-                let address = &self.quorum.kafka_addresses[index];
-                if quorum_state(address)
-                    .await
-                    .is_ok_and(|state| state.leader_id.0 as usize == index + 1)
-                {
-                    return Ok(address.clone());
-                }
+            for node in &mut self.nodes {
+                node.ensure_alive()?;
+            }
+            let addresses = &self.quorum.kafka_addresses;
+            if let Some(id) = find_leader_id(addresses).await {
+                return Ok(addresses[id as usize - 1].clone());
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -326,16 +326,13 @@ impl<'a> Cluster<'a> {
 
     /// The node that leads, waiting for one if need be.
     pub async fn wait_for_leader(&mut self) -> Result<usize> {
+        let addresses: Vec<String> = self.nodes.iter().map(|node| node.address.clone()).collect();
         let start = Instant::now();
         while start.elapsed() < START_TIMEOUT {
-            for index in 0..self.nodes.len() {
-                self.nodes[index].ensure_alive()?;
-                if let Ok(state) = quorum_state(&self.nodes[index].address).await {
-                    let id = state.leader_id.0 as usize;
-                    let leader = self.nodes.iter().position(|node| node.id == id);
-                    return leader
-                        .with_context(|| format!("node {id} leads, which is unknown here"));
-                }
+            self.nodes.iter_mut().try_for_each(Node::ensure_alive)?;
+            if let Some(id) = find_leader_id(&addresses).await {
+                let leader = self.nodes.iter().position(|node| node.id() == id);
+                return leader.with_context(|| format!("node {id} leads, which is unknown here"));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -432,6 +429,16 @@ impl Drop for Node {
         // Files that cannot be removed stay in `target/bench`, which nothing else uses.
         drop(std::fs::remove_dir_all(&self.directory));
     }
+}
+
+/// The id of the leader, from the first of these nodes that describes the quorum. That node can be a follower.
+pub async fn find_leader_id(addresses: impl IntoIterator<Item = &String>) -> Option<i32> {
+    for address in addresses {
+        if let Ok(state) = quorum_state(address).await {
+            return Some(state.leader_id.0);
+        }
+    }
+    None
 }
 
 /// The quorum as its leader knows it. A follower of YAKt forwards the request, and one of Apache's rejects it.
