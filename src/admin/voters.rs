@@ -13,13 +13,15 @@ use crate::controller::mailbox::read_only_controller::write_refusal;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::{BrokerId, Uuid, Voter};
 use crate::quorum;
-use crate::refusal::{CONTROLLER_ID_NOT_REGISTERED, Refusal};
+use crate::refusal::{self, CONTROLLER_ID_NOT_REGISTERED, Refusal};
 use crate::settings::Settings;
 
 /// A change of the controllers of a quorum.
 pub(crate) enum ControllerChange {
     AddVoter(Box<AddRaftVoterRequest>),
     RemoveVoter(BrokerId),
+    /// Removes a node with this directory that is being added, and has no vote yet.
+    CancelAddition(BrokerId, Uuid),
     Unregister(BrokerId),
 }
 
@@ -69,6 +71,21 @@ impl ActiveQuorum {
         self.description.voters.iter().find(|voter| voter.id == id)
     }
 
+    /// The directory of a node that replicates without a vote. The description does not say whether it is being added.
+    pub(crate) fn observer_directory(&self, id: BrokerId) -> Option<Uuid> {
+        let observers = &self.description.replicas[self.description.voters.len()..];
+        observers.iter().find(|row| row.id == id).map(|row| row.directory_id)
+    }
+
+    fn request_to_remove(&self, id: BrokerId, directory_id: Uuid) -> RemoveRaftVoterRequest {
+        // A configured voter that has never answered has no directory id. The request needs one, and any matches.
+        let directory_id = if directory_id.is_nil() { Uuid::max() } else { directory_id };
+        RemoveRaftVoterRequest::default()
+            .with_cluster_id(Some(self.cluster_id.clone().into()))
+            .with_voter_id(id.0)
+            .with_voter_directory_id(directory_id)
+    }
+
     /// Whether the node of this request is a voter, with its present directory.
     pub(crate) fn has_added(&self, request: &AddRaftVoterRequest) -> bool {
         let voter = self.voter(BrokerId(request.voter_id));
@@ -115,15 +132,17 @@ pub(crate) async fn attempt_change(
                 ChangeOutcome::Done
             };
             let Some(voter) = quorum.voter(*id) else { return Ok(when_removed) };
-            // A configured voter that has never answered has no directory id. The request needs one, and any matches.
-            let directory_id = Some(voter.directory_id).filter(|id| !id.is_nil());
-            let request = RemoveRaftVoterRequest::default()
-                .with_cluster_id(Some(quorum.cluster_id.clone().into()))
-                .with_voter_id(id.0)
-                .with_voter_directory_id(directory_id.unwrap_or(Uuid::max()));
-            let response = leader.send(0, &request).await?;
+            let response =
+                leader.send(0, &quorum.request_to_remove(*id, voter.directory_id)).await?;
             if response.error_code == 0 {
                 return Ok(when_removed);
+            }
+            (response.error_code, response.error_message)
+        }
+        ControllerChange::CancelAddition(id, directory_id) => {
+            let response = leader.send(0, &quorum.request_to_remove(*id, *directory_id)).await?;
+            if response.error_code == ResponseError::VoterNotFound.code() {
+                return Ok(ChangeOutcome::Refused(refusal::voter_not_found(*id)));
             }
             (response.error_code, response.error_message)
         }

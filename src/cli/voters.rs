@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
+use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::AddRaftVoterRequest;
 
 use super::cluster_args::{ClusterArgs, ConnectionArgs};
@@ -20,6 +21,7 @@ use crate::admin::voters::{
 use crate::client::kafka_client::{BootstrapControllers, read_properties};
 use crate::describe::many;
 use crate::ids::{BrokerId, ReplicaState, listed};
+use crate::refusal::Refusal;
 use crate::rules::health::is_unresponsive;
 use crate::settings::listeners::join;
 use crate::text_escaping::escape_line;
@@ -89,6 +91,8 @@ pub(super) fn run_remove_controller(args: &RemoveControllerArgs) -> Result<ExitC
                 Ok(text) => print_line(&text)?,
                 Err(refusal) => return print_outcome(&refusal, false),
             }
+        } else if let Some(text) = command.cancel_addition(id).await? {
+            print_line(&text)?;
         }
         match (args.yes, args.unregister) {
             (false, true) => print_outcome(
@@ -168,11 +172,15 @@ impl VoterCommand {
     pub(crate) async fn remove(&self, id: BrokerId) -> Result<Result<String, String>> {
         let (others, number) = (other_voters(&self.quorum, id), id.0);
         ensure!(!others.is_empty(), "controller {number} is the only voter: add another one first");
-        ensure!(
-            self.quorum.voter(id).is_some(),
-            "node {number} is not a voter; the voters are {}",
-            listed(others.iter().copied())
-        );
+        if self.quorum.voter(id).is_none() {
+            if let Some(text) = self.cancel_addition(id).await? {
+                return Ok(Ok(text));
+            }
+            let may_be_joining = !self.is_confirmed && self.quorum.observer_directory(id).is_some();
+            let hint =
+                if may_be_joining { ". If it is being added, --yes cancels that" } else { "" };
+            bail!("node {number} is not a voter; the voters are {}{hint}", listed(others));
+        }
         // Leaders of older releases begin a change that they cannot commit, which stops all writes.
         let nodes = [number];
         let check = async || Box::pin(fetch_stop_report(&self.controllers, &nodes)).await;
@@ -191,6 +199,23 @@ impl VoterCommand {
         }
         self.make_change(&ControllerChange::RemoveVoter(id)).await?;
         Ok(Ok(format!("Controller {number} is removed. Stop it.\n{voters}")))
+    }
+
+    /// Removes a node that is being added, if the command is confirmed. Returns the text of the result; `None`: nothing is changed.
+    async fn cancel_addition(&self, id: BrokerId) -> Result<Option<String>> {
+        let directory_id = self.quorum.observer_directory(id).filter(|_| self.is_confirmed);
+        let Some(directory_id) = directory_id else { return Ok(None) };
+        let only_observes = |error: &anyhow::Error| {
+            error
+                .downcast_ref::<Refusal>()
+                .is_some_and(|it| it.code == ResponseError::VoterNotFound)
+        };
+        match self.make_change(&ControllerChange::CancelAddition(id, directory_id)).await {
+            Err(error) if only_observes(&error) => return Ok(None),
+            result => result?,
+        }
+        let voters = format_voters(&self.quorum, other_voters(&self.quorum, id));
+        Ok(Some(format!("Controller {} was being added, and is removed. Stop it.\n{voters}", id.0)))
     }
 
     async fn make_change(&self, change: &ControllerChange) -> Result<()> {

@@ -127,9 +127,9 @@ impl VoterManager {
         id: BrokerId,
         directory_id: Uuid,
     ) -> Result<(), Refusal> {
-        let guard = self.changes.begin_change().await?;
-        let effective = self.changes.effective_membership();
         let node = raft_node_id(id);
+        let guard = self.changes.begin_removal(node, directory_id).await?;
+        let effective = self.changes.effective_membership();
         let membership = effective.membership();
         let member =
             membership.get_node(&node).filter(|member| member.matches_directory(directory_id));

@@ -14,11 +14,12 @@ use anyhow::{Context, Result, bail, ensure};
 use kafka_protocol::error::ResponseError;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{ChangeMembers, Instant, Raft};
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 use tokio::time;
 
 use crate::controller::voter_change_origins::CHANGE_IN_PROGRESS;
 use crate::environment::spawn;
+use crate::ids::Uuid;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::latencies::Latencies;
 use crate::quorum::leader_confirmation;
@@ -55,6 +56,8 @@ pub(crate) struct MembershipChanges {
     /// How long Kafka waits for a change of the voters.
     time_limit: Duration,
     change_lock: Arc<Mutex<()>>,
+    /// The member for whose removal a request waits, with its directory.
+    requested_removal: watch::Sender<Option<(u64, Uuid)>>,
 }
 
 impl MembershipChanges {
@@ -65,7 +68,8 @@ impl MembershipChanges {
         time_limit: Duration,
     ) -> Self {
         let local_id = latencies.identities.local_key().node_id;
-        Self { raft, links, local_id, latencies, time_limit, change_lock: Arc::default() }
+        let (change_lock, requested_removal) = Default::default();
+        Self { raft, links, local_id, latencies, time_limit, change_lock, requested_removal }
     }
 
     /// Begins a change by this leader, unless another one is in progress. It waits for periodic checks, which
@@ -80,7 +84,34 @@ impl MembershipChanges {
         guard.map_err(|_| refusal::voters_not_ready())
     }
 
-    /// The same for periodic checks, which can wait; `None` also if the newest membership is not committed.
+    /// The same for a removal. It ends the wait for a learner that is to be removed, which can last for minutes.
+    pub(crate) async fn begin_removal(
+        &self,
+        id: u64,
+        directory_id: Uuid,
+    ) -> Result<MembershipChangeLock, Refusal> {
+        /// Withdraws the request also if its future is dropped.
+        struct Request<'a>(&'a MembershipChanges);
+        impl Drop for Request<'_> {
+            fn drop(&mut self) {
+                self.0.requested_removal.send_replace(None);
+            }
+        }
+        self.requested_removal.send_replace(Some((id, directory_id)));
+        let _request = Request(self);
+        self.begin_change().await
+    }
+
+    fn is_removal_requested(&self, id: u64) -> bool {
+        let Some((requested_id, directory_id)) = *self.requested_removal.borrow() else {
+            return false;
+        };
+        let effective = self.effective_membership();
+        let member = effective.membership().get_node(&id);
+        requested_id == id && member.is_some_and(|it| it.matches_directory(directory_id))
+    }
+
+    /// Begins a change for periodic checks, which can wait; `None` also if the newest membership is not committed.
     pub(crate) fn begin_if_idle(&self) -> Option<(MembershipChangeLock, Arc<StoredMembership>)> {
         let guard = Arc::clone(&self.change_lock).try_lock_owned().ok()?;
         self.committed_membership()
@@ -273,6 +304,7 @@ impl MembershipChanges {
                 started_at.elapsed() <= LEARNER_TIMEOUT || self.is_responsive(id),
                 "node {id} does not answer; it becomes a voter when it does"
             );
+            ensure!(!self.is_removal_requested(id), "the removal of node {id} is requested");
             {
                 let metrics = self.raft.metrics();
                 let metrics = metrics.borrow_watched();

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use super::proxy::{APPEND, Proxy};
 use super::*;
+use crate::cli::voters::VoterCommand;
+use crate::client::kafka_client::BootstrapControllers;
 use crate::controller::RaftClient;
 
 fn timed_out() -> i16 {
@@ -264,4 +266,35 @@ fn status_is_not_healthy_until_a_replaced_voter_has_its_vote() {
         assert!(problems.iter().any(|it| it.hint.contains("is being added")), "{problems:?}");
         cluster.wait_for_voters(&cluster.hosts()).await;
     });
+}
+
+/// The disk of the new node hangs, so it cannot catch up.
+#[test]
+fn failed_addition_is_cancelled_by_a_removal() {
+    // The leader waits for the node at first, and has given up later.
+    for pause_ms in [0, 20_000] {
+        simulate(Setup::voters(3), async |cluster| {
+            let (leader, _) = cluster.form_quorum().await;
+            let (new, voters) = (Host(4), cluster.hosts());
+            cluster.add_spare_node(new);
+            cluster.start_nodes(&[new]).await;
+            check_final_states(cluster).await;
+            let remove = async || {
+                let settings = cluster.settings(leader);
+                let controllers = BootstrapControllers::find(None, None, None, &settings)?;
+                VoterCommand::begin(&controllers, true, |_| {}).await?.remove(BrokerId(4)).await
+            };
+            let error = run_on_host(Host::CLIENTS, &remove).await.unwrap_err().to_string();
+            assert_eq!(error, "node 4 is not a voter; the voters are 1, 2, 3");
+            let fault = cluster.begin(HangingSyncs.at(node(new)));
+            cluster.add_voter(leader, new).await.unwrap_err();
+            sleep_ms(pause_ms).await;
+            let text =
+                within_ms(1_000, run_on_host(Host::CLIENTS, &remove)).await.unwrap().unwrap();
+            assert!(text.starts_with("Controller 4 was being added, and is removed."), "{text}");
+            cluster.end(fault);
+            sleep_ms(10_000).await;
+            within_ms(1, cluster.wait_for_voters(&voters)).await;
+        });
+    }
 }
