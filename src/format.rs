@@ -13,7 +13,7 @@ pub mod initial_feature_levels;
 pub mod kafka_start_guard;
 pub mod lost_log_recovery;
 pub mod meta_properties;
-mod nearby;
+pub(crate) mod nearby;
 pub mod add_scram_option;
 pub mod initial_controllers_option;
 
@@ -33,6 +33,7 @@ use crate::time_and_random::RandomSource;
 use directory_locks::LockedDirectory;
 use initial_feature_levels::InitialFeatureLevels;
 use meta_properties::MetaProperties;
+use nearby::NearbyLog;
 
 #[doc(hidden)]
 pub use crate::old_paths::format::files_and_locks;
@@ -332,7 +333,9 @@ pub fn open(
     let lock = LockedDirectory::take(&directory)?;
     let mut lines = Vec::new();
     if MetaProperties::read(&directory)?.is_none() {
-        nearby::refuse_second_log(&directory, cluster_id, settings.node_id)?;
+        if !can_join_unformatted(settings, cluster_id) {
+            check_no_log_nearby(settings, cluster_id)?;
+        }
         let mut options = first_start_options(settings, cluster_id, random)?;
         options.release_version = release_version.map(str::to_owned);
         lines = format(settings, &options, now, random)?;
@@ -372,13 +375,24 @@ pub fn open(
     Ok(OpenedDirectory { lock, records, voters: bootstrap.voters, lines })
 }
 
-/// Fails if the metadata directory lies directly above or below the log of this node; without a cluster id, of any node.
+/// Whether a start can format the directories, and then join the quorum of other controllers. It formats none if one is formatted.
+fn can_join_unformatted(settings: &Settings, cluster_id: Option<&str>) -> bool {
+    let Some(cluster_id) = cluster_id else { return false };
+    let has_other_servers =
+        settings.controller_quorum_voters.len() > 1 || !has_no_other_bootstrap_servers(settings);
+    let options = FormatOptions { cluster_id: cluster_id.to_owned(), ..FormatOptions::default() };
+    has_other_servers && unformatted_directories(settings, &options).is_ok()
+}
+
+/// Fails if the log of this node is in or near a configured directory; without a cluster id, that of any node.
 pub(crate) fn check_no_log_nearby(
     settings: &Settings,
     cluster_id: Option<&str>,
 ) -> anyhow::Result<()> {
-    files::create_directory(&settings.metadata_log_dir)?;
-    nearby::refuse_second_log(&settings.metadata_log_dir, cluster_id, settings.node_id)
+    match NearbyLog::find(settings, cluster_id) {
+        Some(log) => bail!("{}", log.describe()),
+        None => Ok(()),
+    }
 }
 
 /// A newer `kafka-storage` may have set levels that this version does not support.

@@ -188,13 +188,18 @@ pub(crate) async fn send_versioned_request(
 pub fn is_log_file(name: &str) -> bool {
     [log::store_layout::STORE_DIR, log::quorum_state::FILE, peers::hard_states_file::FILE]
         .contains(&name)
-        || name == membership::driver::SIGHTING_FILE
+        || [membership::driver::SIGHTING_FILE, peers::former_addresses::FILE].contains(&name)
         || snapshot::is_snapshot_file(name)
 }
 
 /// Whether the node of this metadata directory has seen a log of its cluster at another controller.
 pub(crate) fn has_seen_log(directory: &Path) -> bool {
     directory.join(membership::driver::SIGHTING_FILE).exists()
+}
+
+/// Whether the node of this metadata directory has started, and has never voted or followed a leader. The store is not opened.
+pub(crate) fn has_empty_hard_state(directory: &Path) -> bool {
+    log::quorum_state::read_hard_state(directory) == Some(Default::default())
 }
 
 impl Quorum {

@@ -189,7 +189,8 @@ fn format_storage_with_options(
     let mut parsed_options = parsed_options.context(FORMAT_OPTIONS)?;
     // A container does this at each start, also on a volume that was lost.
     parsed_options.is_unattended = true;
-    if parsed_options.controllers != format::InitialControllers::None {
+    // Any other node can join a quorum, and begins no log beside its own.
+    if parsed_options.controllers == format::InitialControllers::Standalone {
         format::check_no_log_nearby(settings, Some(cluster_id))?;
     }
     format::format(settings, &parsed_options, now, random)?

@@ -14,12 +14,10 @@ pub fn parse(text: &str, listener: &str) -> anyhow::Result<Vec<Voter>> {
         let voter = parse_voter(entry, listener).with_context(|| {
             format!("--initial-controllers: it must be id@host:port:directory-id,..., but {entry} is not")
         })?;
-        let id = voter.id;
-        let directory_id = voter.directory_id;
+        // A voter is the pair of both ids, so several may have the same directory id.
         ensure!(
-            voters.iter().all(|other_voter| other_voter.id != id && other_voter.directory_id != directory_id),
-            "--initial-controllers: each voter must have an id and a directory id of its own, but those of {entry} \
-             are used twice"
+            voters.iter().all(|other_voter| other_voter.id != voter.id),
+            "--initial-controllers: each voter must have an id of its own, but that of {entry} is used twice"
         );
         voters.push(voter);
     }
@@ -59,6 +57,14 @@ mod tests {
         assert_eq!(voters[1].endpoints, [endpoint]);
     }
 
+    /// Base64 drops the last four bits of these ids.
+    #[test]
+    fn voters_may_have_the_same_directory_id() {
+        let voters = parse("0@a:1:0000000000-00000000000,1@b:1:0000000000-00000000001", "CTRL");
+        let voters = voters.expect("valid");
+        assert_eq!((voters.len(), voters[0].directory_id), (2, voters[1].directory_id));
+    }
+
     #[test]
     fn invalid_voters_are_rejected() {
         for invalid_option in [
@@ -69,7 +75,6 @@ mod tests {
             "0@example.com:8082:AAAAAAAAAAAAAAAAAAAAAQ".to_owned(),
             format!("-1@example.com:8082:{A}"),
             format!("0@a:1:{A},0@b:2:{B}"),
-            format!("0@a:1:{A},1@b:2:{A}"),
         ] {
             parse(&invalid_option, "CTRL").expect_err(&invalid_option);
         }

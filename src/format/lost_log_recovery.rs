@@ -9,11 +9,13 @@
 //! A quorum of one or two voters cannot add a lost voter again, because the others are no majority. There the start is
 //! refused.
 
+use std::path::Path;
+
 use anyhow::{Context, bail};
 
 use super::meta_properties::{LogPresence, MetaProperties};
 use super::{OpenedDirectory, kafka_start_guard};
-use crate::ids::Millis;
+use crate::ids::{Millis, Uuid};
 use crate::settings::Settings;
 use crate::time_and_random::RandomSource;
 
@@ -46,13 +48,24 @@ pub fn check_lost_log(
             "the log of {} is missing: this node has a new directory id now, and waits for the leader to re-add it",
             directory.display()
         );
-        meta.log = LogPresence::Lost;
-        meta.directory_id = random.uuid();
-        meta.write(directory, now)?;
+        meta = renew_directory_id(directory, random.uuid(), now)?;
     }
     settings.directory_id = meta.directory_id;
     settings.log_was_lost = meta.log == LogPresence::Lost;
     Ok(())
+}
+
+/// Stores that the log of this directory is lost, with the id under which its node rejoins.
+pub(crate) fn renew_directory_id(
+    directory: &Path,
+    directory_id: Uuid,
+    now: Millis,
+) -> anyhow::Result<MetaProperties> {
+    let meta =
+        MetaProperties::read(directory)?.context("the directory is not formatted any more")?;
+    let meta = MetaProperties { log: LogPresence::Lost, directory_id, ..meta };
+    meta.write(directory, now)?;
+    Ok(meta)
 }
 
 /// Called as soon as a log exists, at each start. From then on Kafka must not start on the directory.
@@ -72,7 +85,6 @@ pub fn note_log_created(settings: &Settings, now: Millis) -> anyhow::Result<()> 
 mod tests {
     use super::*;
     use crate::format::{FormatOptions, InitialControllers, format, open};
-    use crate::ids::Uuid;
 
     const NOW: Millis = 1_795_396_874_654;
 

@@ -24,7 +24,8 @@ use crate::controller::operation::Operation;
 use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
 use crate::feed::snapshot_file::SnapshotId;
-use crate::ids::{ApiKey, BrokerId, METADATA_TOPIC, Millis, Offset, ReplicaState};
+use crate::ids::{ApiKey, BrokerId, METADATA_TOPIC, Millis, Offset, ReplicaState, Uuid};
+use crate::locks::lock;
 use crate::metrics::Metrics;
 use crate::refusal::{self, Refusal};
 use crate::rules::Caller;
@@ -248,9 +249,15 @@ impl HttpContext {
         is_current && (state.quorum.active || self.catch_up_with_leader().await.is_ok())
     }
 
+    /// The directory id that this node has now.
+    pub(super) fn own_directory_id(&self) -> Uuid {
+        let renewed_id = lock(&self.health.observations().quorum).renewed_directory_id;
+        renewed_id.unwrap_or(self.settings.directory_id)
+    }
+
     /// Whether the committed voters have this node with its directory.
     pub(crate) fn has_own_vote(&self) -> bool {
-        let own_key = (self.settings.node_id, self.settings.directory_id);
+        let own_key = (self.settings.node_id, self.own_directory_id());
         self.current_state().quorum.voters.iter().any(|it| (it.id, it.directory_id) == own_key)
     }
 

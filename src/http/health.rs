@@ -87,7 +87,8 @@ async fn check_readiness(context: &HttpContext) -> Result<(), HttpError> {
             "This node is not a voter, although controller.quorum.voters names it.".to_owned(),
         ));
     }
-    if lock(observed).needs_vote && lacks_vote(context) {
+    let needs_vote = lock(observed).needs_vote;
+    if needs_vote && lacks_vote(context) {
         return Err(unready(
             "This node is not a voter: it is being added, or was removed.".to_owned(),
         ));
@@ -97,7 +98,7 @@ async fn check_readiness(context: &HttpContext) -> Result<(), HttpError> {
 
 /// Whether the voter set lacks this node, or has its lost directory.
 fn lacks_vote(context: &HttpContext) -> bool {
-    let (id, directory_id) = (context.settings.node_id, context.settings.directory_id);
+    let (id, directory_id) = (context.settings.node_id, context.own_directory_id());
     let state = context.current_state();
     let mut matching_voters = state.quorum.voters.iter().filter(|voter| voter.id == id);
     !matching_voters.any(|voter| voter.directory_id.is_nil() || voter.directory_id == directory_id)

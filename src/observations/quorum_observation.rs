@@ -2,7 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, Uuid};
+
+/// What the log and the status say if a node begins no log, because it has seen one.
+pub(crate) const HOW_TO_BEGIN_AGAIN: &str = "If the cluster was emptied on purpose, begin again: stop all controllers, also removed \
+    ones, before you empty the directories of all, which deletes all metadata";
 
 /// The quorum writes these values. The health and the readiness read them.
 #[derive(Clone, Debug, Default)]
@@ -17,6 +21,10 @@ pub(crate) struct QuorumObservation {
     pub(crate) is_no_member: bool,
     /// The first other node that was seen with a log of this cluster.
     pub(crate) log_holder: Option<BrokerId>,
+    /// Where this node has found a log of its own in another directory, and how to go on; only while it has none.
+    pub(crate) nearby_log: Option<String>,
+    /// The directory id of this node, if it has changed since the start.
+    pub(crate) renewed_directory_id: Option<Uuid>,
     /// The voters of the newest membership; two sets during a change.
     pub(crate) voter_sets: Vec<Vec<BrokerId>>,
     /// The members that are being added, and have no vote yet.

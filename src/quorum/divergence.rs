@@ -34,6 +34,8 @@ use super::publisher::Publisher;
 use crate::feed::metadata_log::MetadataLog;
 use crate::ids::{Epoch, Offset, Uuid};
 use crate::locks::lock;
+use crate::settings::listeners::join;
+use crate::text_escaping::escape_line;
 
 /// A diverged controller that is silent for this long has stopped. The leader contacts it every two seconds.
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -114,7 +116,7 @@ pub(super) struct QuorumStanding {
     /// Its leader, if it has records of that leader's epoch.
     pub(super) leader: Option<Member>,
     /// The directories of that leader's voters.
-    voters: Vec<Uuid>,
+    pub(super) voters: Vec<Uuid>,
 }
 
 impl QuorumStanding {
@@ -172,6 +174,12 @@ struct PeerLog {
     last_contact: Instant,
 }
 
+impl PeerLog {
+    fn leader(&self) -> Option<&Member> {
+        self.standing.as_ref()?.leader.as_ref()
+    }
+}
+
 impl Divergence {
     /// Sets the publisher and the id of this node, whose log the others are compared with.
     pub(super) fn set_local_log(&self, publisher: Publisher, node_id: u64, is_formatted: bool) {
@@ -199,7 +207,22 @@ impl Divergence {
     }
 
     pub(super) fn set_standing(&self, from: ReplicaKey, standing: Option<QuorumStanding>) {
-        lock(&self.0.peers).entry(from).and_modify(|peer| peer.standing = standing);
+        let mut peers = lock(&self.0.peers);
+        if peers.len() >= PEERS_MAX && !peers.contains_key(&from) {
+            return;
+        }
+        let new_peer = || PeerLog {
+            relation: Relation::Unknown,
+            report: None,
+            standing: None,
+            last_contact: Instant::now(),
+        };
+        let peer = peers.entry(from).or_insert_with(new_peer);
+        let has_other_leader = peer.leader() != standing.as_ref().and_then(|it| it.leader.as_ref());
+        peer.standing = standing;
+        if has_other_leader && peer.relation == Relation::Diverged {
+            self.publish_divergence(&peers);
+        }
     }
 
     pub(super) fn standing_of(&self, peer: ReplicaKey) -> Option<QuorumStanding> {
@@ -278,9 +301,12 @@ impl Divergence {
     ) -> Relation {
         let mut peers = lock(&self.0.peers);
         let previous = peers.remove(&from);
-        let relation_before = previous.as_ref().map(|peer| peer.relation);
+        let is_compared =
+            |peer: &&PeerLog| peer.report.is_some() || peer.relation != Relation::Unknown;
+        let relation_before = previous.as_ref().filter(is_compared).map(|peer| peer.relation);
         let relation = new_relation.or(relation_before).unwrap_or_default();
-        if previous.is_none() && report.is_some_and(|report| report.position.end_offset == 0) {
+        if relation_before.is_none() && report.is_some_and(|report| report.position.end_offset == 0)
+        {
             // An empty directory has probably taken the place of the old one.
             peers.retain(|key, _| key.node_id != from.node_id);
         }
@@ -367,7 +393,12 @@ impl Divergence {
         let diverged_peers = peers.iter().filter(|(_, peer)| peer.relation == Relation::Diverged);
         let diverged_peers = diverged_peers.map(|(key, peer)| {
             let position = peer.report.map(|report| position_text(&report.position));
-            format!("controller {}{}", key.node_id, position.unwrap_or_default())
+            // The id can be that of a member, for example if a backup was started on a spare host.
+            let leader = peer.leader().and_then(|leader| leader.endpoints.first());
+            let leader = leader
+                .map(|it| format!(" with a leader at {}", escape_line(&join(&it.host, it.port))));
+            let details = [position, leader].into_iter().flatten().collect::<String>();
+            format!("controller {}{details}", key.node_id)
         });
         let diverged_peers: Vec<_> = diverged_peers.collect();
         (!diverged_peers.is_empty()).then(|| {

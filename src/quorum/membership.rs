@@ -7,6 +7,7 @@ mod known_servers;
 pub(super) mod machine;
 pub(super) mod observers;
 mod repairs;
+mod reused_directory_id;
 pub(super) mod peer_comparison;
 pub(super) mod status_request;
 pub(super) mod peer_status_exchange;

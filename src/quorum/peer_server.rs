@@ -101,12 +101,10 @@ impl PeerServer {
             is_status_request || !self.identities.divergence().has_diverged(header.from),
             REFUSED
         );
-        if matches!(key, peer_messages::APPEND | peer_messages::SNAPSHOT)
-            && !self.identities.hard_states().accepts_entries_of(header.from.node_id)
-        {
-            self.identities.exchange_signal().notify_one();
-            return Err(REFUSED.into());
+        if self.identities.member_directory(header.from.node_id) == Some(header.from.directory_id) {
+            self.identities.former_addresses().note_request_of(header.from.node_id);
         }
+        self.check_sender_has_informed(key, header)?;
         match key {
             peer_messages::APPEND => {
                 self.identities.note_call_of_leader();
@@ -143,7 +141,7 @@ impl PeerServer {
                     peer_messages::write_transfer_response(out, &response)
                 }))
             }
-            peer_messages::HELLO => self.handle_hello(&mut input).await,
+            peer_messages::HELLO => self.handle_hello(header, &mut input).await,
             peer_messages::UPDATE_ENDPOINTS => {
                 let member = input.read_member()?;
                 input.expect_end()?;
@@ -162,6 +160,29 @@ impl PeerServer {
             }
             _ => Err(self.refuse_as_too_old(header, &format!("request {key}")).into()),
         }
+    }
+
+    /// Refuses entries until their sender has said what it remembers of this node (`peers/hard_states.rs`). An empty node has no
+    /// members to ask at its start, so it treats requests for its vote in the same way.
+    fn check_sender_has_informed(&self, key: i16, header: &PeerRequestHeader) -> Result<()> {
+        let (hard_states, sender) = (self.identities.hard_states(), header.from.node_id);
+        let is_informed = match key {
+            peer_messages::APPEND | peer_messages::SNAPSHOT => {
+                hard_states.accepts_entries_of(sender)
+            }
+            peer_messages::VOTE | peer_messages::PRE_VOTE if self.log.is_empty() => {
+                hard_states.is_informed_by(sender)
+            }
+            _ => return Ok(()),
+        };
+        // The signs are set before the sender counts as an informant.
+        if is_informed && !self.identities.signs().needs_new_directory_id(!self.log.is_empty()) {
+            return Ok(());
+        }
+        // The sender has a log. Both of these make this node ask it.
+        self.identities.note_log_at(sender);
+        self.identities.exchange_signal().notify_one();
+        Err(REFUSED.into())
     }
 
     async fn handle_append(
@@ -236,16 +257,25 @@ impl PeerServer {
         REFUSED
     }
 
-    async fn handle_hello(&self, input: &mut ByteReader) -> Result<Bytes> {
+    async fn handle_hello(
+        &self,
+        header: &PeerRequestHeader,
+        input: &mut ByteReader,
+    ) -> Result<Bytes> {
         let voters = input.read_string()?;
         input.expect_end()?;
         let is_initialized = self.raft.is_initialized().await.unwrap_or(true);
         let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
         let is_only_voter =
             membership.membership().voter_ids().eq([self.identities.local_key().node_id]);
-        // With this answer, a node that has seen a log helps no node of any release to begin another one.
-        let has_same_voters =
-            voters == self.voters_text && self.identities.signs().log_holder.is_none();
+        // Only an empty node names its voters, and it remembers nothing. So the first election needs no further exchange.
+        if !is_initialized && !voters.is_empty() {
+            self.identities.hard_states().note_informant(header.from.node_id);
+        }
+        // With this answer, a node that knows of a log helps no node of any release to begin another one.
+        let signs = self.identities.signs();
+        let knows_log = signs.log_holder.is_some() || signs.has_nearby_log;
+        let has_same_voters = voters == self.voters_text && !knows_log;
         let hello = HelloResponse { is_empty: !is_initialized, has_same_voters, is_only_voter };
         Ok(self.acceptance_response(|out| peer_messages::write_hello_response(out, hello)))
     }

@@ -4,6 +4,7 @@ mod commit_linger;
 pub(super) mod configured_addresses;
 pub(super) mod connect;
 pub(super) mod connection_pool;
+pub(super) mod former_addresses;
 pub(super) mod forward_to_leader;
 pub(super) mod hard_states;
 pub(super) mod hard_states_file;

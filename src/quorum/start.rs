@@ -36,6 +36,7 @@ use super::membership::{
 use super::openraft_types::{TypeConfig, raft_node_id};
 use super::peer_server::PeerServer;
 use super::peers::configured_addresses;
+use super::peers::former_addresses::FormerAddresses;
 use super::peers::forward_to_leader::Forwarder;
 use super::peers::hard_states_file::PeerHardStatesFile;
 use super::peers::identity_check::PeerIdentities;
@@ -73,6 +74,8 @@ impl Quorum {
         skip_used_terms::raise_term_of_single_voter(&raft, local_id, node.clock.now()).await?;
         let initial_members = quorum_bootstrap::initial_members(&node.settings, &voters);
         node.load_membership(&raft).await?;
+        let is_initial_voter = initial_members.contains_key(&local_id);
+        older_copy_check::begin_startup_check(&node.identities, &node.store.log, is_initial_voter);
         let (log, links) = (|| node.store.log.clone(), || node.links.clone());
         let (settings, identities) = (|| Arc::clone(&node.settings), || node.identities.clone());
         let sync_times = node.store.log.writer().sync_times().clone();
@@ -125,7 +128,7 @@ impl Quorum {
         let (fetch_timeout, measurements) = (node.fetch_timeout(), latencies.clone());
         let (forwarder, forwarder_task) = Forwarder::start(
             node.publisher.clone(),
-            node.identities.connection_security().clone(),
+            identities(),
             Box::new(move || fetch_timeout + measurements.round_time()),
             &node.fault_handler,
         );
@@ -208,6 +211,7 @@ impl RaftEnvironment {
             ReplicaKey { node_id, directory_id: settings.directory_id },
             security,
             configured_addresses::configured_members(&settings),
+            FormerAddresses::load(&settings),
             quorum_clock,
         );
         let hard_states_file =
@@ -263,21 +267,26 @@ impl RaftEnvironment {
 
     /// Sets the members before any request arrives. An error if this directory belongs to another member.
     async fn load_membership(&self, raft: &Raft<TypeConfig, StateMachine>) -> Result<()> {
-        let members = |state: &openraft::RaftState<TypeConfig>| {
-            state.membership_state.effective().membership().clone()
+        let memberships = |state: &openraft::RaftState<TypeConfig>| {
+            let memberships = &state.membership_state;
+            [memberships.effective(), memberships.committed()].map(|it| it.membership().clone())
         };
-        let members = raft.with_raft_state(members).await.context("raft has stopped")?;
-        self.identities.set_membership(&members);
+        let [newest, committed] =
+            raft.with_raft_state(memberships).await.context("raft has stopped")?;
+        self.identities.former_addresses().note_memberships(&newest, &committed);
+        self.identities.set_membership(&newest);
         let ReplicaKey { node_id: node, directory_id: directory } = self.identities.local_key();
-        let is_member = self.identities.member_directory(node).is_some();
-        if let Some(owner) = self.identities.directory_owner(directory).filter(|_| !is_member) {
+        let owners = self.identities.directory_owners(directory);
+        let is_formatted_with_this_id = (self.settings.initial_voters.iter())
+            .any(|voter| (voter.id, voter.directory_id) == (self.settings.node_id, directory));
+        let is_own = owners.contains(&node) || is_formatted_with_this_id;
+        if let Some(owner) = owners.first().filter(|_| !is_own) {
             bail!(
                 "{} is a copy of controller {owner}'s directory. Keep it until that controller \
                  runs and has a leader, and start node {node} with an empty one",
                 self.settings.metadata_log_dir.display()
             );
         }
-        older_copy_check::begin_startup_check(&self.identities, &self.store.log);
         Ok(())
     }
 
@@ -364,12 +373,14 @@ impl RaftEnvironment {
             older_copy_check::check_own_hard_state(identities(), self.store.log.clone());
         let file_task = self.hard_states_file.clone().write_periodically();
         let directory = self.settings.metadata_log_dir.clone();
+        let addresses_task = self.identities.former_addresses().write_changes(&directory);
         let directory_task = deleted_directory_check::watch_directory(directory, fault.clone());
         let clock_task = peer_comparison::compare_clocks(identities(), self.publisher.clone());
         vec![
             fault.spawn_vital("name resolution", names_task),
             fault.spawn_vital("the check of hard states", hard_state_task),
             fault.spawn_vital("the file of hard states", file_task),
+            fault.spawn_vital("the file of former addresses", addresses_task),
             fault.spawn_vital("log retention", retention_task.run()),
             fault
                 .spawn_vital("the check of the voter set", voter_manager.clone().run_repair_loop()),

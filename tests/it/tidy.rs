@@ -138,7 +138,8 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("client", &["feed", "api", "security", "image", "records", "files"]),
     // The trait by which the controller asks for replication is the controller's own.
     ("controller", &["feed", "describe", "api", "rules", "image", "records"]),
-    ("quorum", &["controller", "feed", "security", "image", "records", "files"]),
+    // format: the membership looks for a log in other directories, and renews the directory id.
+    ("quorum", &["controller", "feed", "format", "security", "image", "records", "files"]),
     ("wire", &["controller", "feed", "api", "security", "sasl", "rules", "image", "records"]),
     (
         "http",

@@ -158,6 +158,12 @@ impl Cluster {
 
     /// Adds a node with an empty disk, which finds its quorum by this line of its configuration.
     pub(super) fn add_node(&self, host: Host, quorum_property: &str) {
+        let properties = self.properties_of(host, quorum_property);
+        let node = Node { properties, adjust: |_| {}, directory: self.new_disk(), process: None };
+        self.nodes.borrow_mut().insert(host, node);
+    }
+
+    pub(super) fn properties_of(&self, host: Host, quorum_property: &str) -> Vec<String> {
         let mut properties = vec![
             format!("node.id={}", host.id()),
             "controller.listener.names=CONTROLLER".to_owned(),
@@ -167,8 +173,7 @@ impl Cluster {
             quorum_property.to_owned(),
         ];
         properties.extend(self.setup.properties.iter().cloned());
-        let node = Node { properties, adjust: |_| {}, directory: self.new_disk(), process: None };
-        self.nodes.borrow_mut().insert(host, node);
+        properties
     }
 
     /// The line of the configuration with which a further node finds the initial voters.
@@ -318,7 +323,7 @@ impl Cluster {
 }
 
 /// Runs a node as its process does.
-async fn run_node(
+pub(super) async fn run_node(
     host: Host,
     properties: &[String],
     adjust: fn(&mut Settings),
@@ -359,6 +364,12 @@ async fn run_node(
             }
         }
     };
+    let renewed_id = node.quorum_and_state().0.wait_for_other_directory_id(directory_id);
+    let observe_directory_id = async {
+        let renewed_id = renewed_id.await;
+        lock(observations).note_directory_id(host, renewed_id);
+        std::future::pending().await
+    };
     let serve = async {
         let stop = async {
             stop_receiver.await.ok();
@@ -377,6 +388,7 @@ async fn run_node(
     };
     tokio::select! {
         biased;
+        result = observe_directory_id => result,
         result = observe => result,
         result = serve => result,
     }

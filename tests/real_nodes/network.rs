@@ -1,6 +1,6 @@
 //! The links between hosts: how long a packet takes, and whether it arrives. `tcp.rs` decides what is sent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Poll, Waker};
@@ -35,6 +35,8 @@ pub(super) struct Network {
     pub(super) links: [[LinkCondition; Host::COUNT]; Host::COUNT],
     pub(super) sockets: Sockets,
     pub(super) traffic_hash: u64,
+    /// Which host has tried to connect to which.
+    pub(super) called_hosts: BTreeSet<(Host, Host)>,
     /// Until when each thin link transmits the packets in its queue.
     busy_until: BTreeMap<(Host, Host), Instant>,
     /// By time, and then in the order in which they were scheduled.

@@ -34,6 +34,7 @@ pub(crate) use self::observed_state::SeenMembership;
 use self::outages::LastingFault;
 use self::plan::{Incident, Plan, Procedure, Slip, Step};
 use super::clients::LARGE_PACKET_BYTES;
+use super::clones::Clones;
 use super::cluster::{self, Cluster};
 use super::faults::{Role, Scope};
 use super::hosts::Host;
@@ -56,6 +57,7 @@ struct Operator<'a> {
     crashed_host: RefCell<Option<Host>>,
     observed: RefCell<ObservedState>,
     lasting_faults: RefCell<Vec<LastingFault>>,
+    clones: RefCell<Option<Clones>>,
 }
 
 async fn sleep_ms(ms: u64) {
@@ -80,7 +82,8 @@ impl SearchedSchedule for Plan {
     fn simulate(&self) -> Outcome<()> {
         cluster::run(self.seed, self.setup.clone(), async |cluster| {
             cluster.nodes.borrow_mut().clear();
-            let (listed, node_ids, crashed_host, observed, lasting_faults) = Default::default();
+            let (listed, node_ids, crashed_host, observed, lasting_faults, clones) =
+                Default::default();
             let operator = Operator {
                 cluster,
                 plan: self,
@@ -89,6 +92,7 @@ impl SearchedSchedule for Plan {
                 crashed_host,
                 observed,
                 lasting_faults,
+                clones,
             };
             tokio::select! {
                 biased;

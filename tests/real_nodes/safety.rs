@@ -120,6 +120,12 @@ impl Observations {
         }
     }
 
+    /// Notes that a running node has replaced the id of its directory.
+    pub(super) fn note_directory_id(&mut self, host: Host, id: Uuid) {
+        self.directory_ids.insert(host, id);
+        self.views.entry(host).and_modify(|view| view.directory_id = id);
+    }
+
     pub(super) fn note_stored_votes(&mut self) {
         for view in self.views.values() {
             let epoch = self.stored_epochs.entry(view.directory_id).or_default();

@@ -4,7 +4,7 @@
 //! | part | files |
 //! |---|---|
 //! | what replaces the operating system | `world`, `hosts`, `process`, `network`, `tcp`, `environment` |
-//! | who runs on it | `cluster`, `clients`, `brokers`, `workload` |
+//! | who runs on it | `cluster`, `clones`, `clients`, `brokers`, `workload` |
 //! | who changes the quorum | `operator` |
 //! | what goes wrong | `faults`, `schedule` |
 //! | what must hold | `safety`, `availability`, and the files of `workload` |
@@ -14,6 +14,7 @@ mod availability;
 mod brokers;
 mod calibration;
 mod clients;
+mod clones;
 mod cluster;
 pub(crate) mod environment;
 mod faults;

@@ -140,6 +140,7 @@ fn wake(waker: &mut Option<Waker>) {
 /// Opens a connection, and returns its socket and local address.
 pub(super) async fn connect(from: Host, address: SocketAddr) -> io::Result<(SocketId, SocketAddr)> {
     let to = Host::with_address(address.ip()).ok_or(Errno::HOSTUNREACH)?;
+    world::with(|world| world.network.called_hosts.insert((from, to)));
     let send = async |from, to| {
         let arrival = world::with(|world| {
             world.arrival_time(from, to, 0).filter(|_| !world.loses_segment(from, to, 1))

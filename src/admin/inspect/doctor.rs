@@ -26,6 +26,7 @@ use crate::client::kafka_client;
 use crate::client::kafka_client::KafkaClient;
 use crate::files::read_small_text;
 use crate::format::meta_properties::MetaProperties;
+use crate::format::nearby::NearbyLog;
 use crate::format::{check_owner, directories, directory_locks, kafka_start_guard};
 use crate::ids::{Millis, is_loopback};
 use crate::node::certificate_reload::{EXPIRY_WARNING_MS, expiry_warning};
@@ -114,6 +115,7 @@ pub async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Finding> {
     for directory in directories(settings) {
         check_directory(&mut findings, settings, &directory);
     }
+    check_nearby_log(&mut findings, settings, meta_properties.as_ref());
     if file
         .and_then(|path| std::path::absolute(path).ok())
         .is_some_and(|path| path == *SERVICE_FILE)
@@ -254,6 +256,16 @@ fn check_directory(findings: &mut Findings, settings: &Settings, directory: &Pat
     if let Some((_, description)) = VOLATILE_FILE_SYSTEMS.iter().find(|(number, _)| *number == kind)
     {
         findings.add_warning(CATEGORY, format!("{path_text} is in {description}"));
+    }
+}
+
+/// Whether the node has no log in its metadata directory, but one in another directory.
+fn check_nearby_log(findings: &mut Findings, settings: &Settings, meta: Option<&MetaProperties>) {
+    let directory = &settings.metadata_log_dir;
+    let is_empty = !Quorum::has_log(directory) || crate::quorum::has_empty_hard_state(directory);
+    let cluster_id = meta.map(|meta| meta.cluster_id.as_str());
+    if is_empty && let Some(log) = NearbyLog::find(settings, cluster_id) {
+        findings.add_warning("directory", log.describe());
     }
 }
 

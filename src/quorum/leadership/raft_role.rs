@@ -60,7 +60,10 @@ impl RoleReporter {
         is_removed: bool,
     ) {
         self.log_voter_changes();
-        self.identities.set_membership(raft.membership_config.membership());
+        let newest = raft.membership_config.membership();
+        let committed = raft.committed_membership_config.membership();
+        self.identities.former_addresses().note_memberships(newest, committed);
+        self.identities.set_membership(newest);
         if self.log.writer().sync_times().running_time() > BLOCKING_SYNC_TIME {
             self.unsynced_vote =
                 newer_vote(self.unsynced_vote, newer_vote(self.log.vote(), leader_vote));
@@ -86,7 +89,6 @@ impl RoleReporter {
         }
         self.is_leader_lost = lost_leader.is_some();
         self.leadership.on_role_change(RaftRole { term: vote.leader_id.term, leader, is_removed });
-        let committed = raft.committed_membership_config.membership();
         let directory_id = self.identities.local_key().directory_id;
         self.identities.edit_signs(|signs| {
             signs.leader = leader;

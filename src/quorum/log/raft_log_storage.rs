@@ -148,6 +148,11 @@ impl RaftLog {
         self.lock_cache().log_state.last_id
     }
 
+    /// Whether this node has stored neither a vote nor an entry.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.vote().is_none() && self.last_log_id().is_none()
+    }
+
     /// The last entry that raft no longer needs.
     pub(crate) fn last_purged_id(&self) -> Option<LogId> {
         self.lock_cache().log_state.purged_id

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 use kafka_protocol::error::ResponseError;
 use openraft::Raft;
 use tokio::time;
@@ -168,11 +168,6 @@ impl VoterManager {
         connect_attempt: impl Future<Output = Result<PeerConnection>>,
     ) -> Result<()> {
         let identity = ReplicaKey { node_id: id, directory_id: member.directory_id };
-        if let Some(owner) =
-            self.identities.directory_owner(member.directory_id).filter(|owner| *owner != id)
-        {
-            bail!("its directory is a copy of node {owner}'s; each node needs its own");
-        }
         ensure!(
             !self.identities.is_directory_excluded(identity),
             "it runs on the directory that yakt recover excluded, whose log is not that of this \
@@ -211,8 +206,12 @@ impl VoterManager {
 
     async fn repair_membership(&self, logged_nodes: &mut BTreeSet<u64>) -> Result<()> {
         let Some(stored) = self.changes.committed_membership() else { return Ok(()) };
-        let report = |id, member: &Member| match id == self.identities.local_key().node_id {
-            true => MemberReport::Own(local_member(&self.settings, Some(member))),
+        let ReplicaKey { node_id: local_id, directory_id } = self.identities.local_key();
+        let report = |id, member: &Member| match id == local_id {
+            true => MemberReport::Own(
+                local_member(&self.settings, Some(member))
+                    .map(|own| Member { directory_id, ..own }),
+            ),
             false => MemberReport::Peer {
                 last_reply: self.identities.last_reply(id),
                 is_responsive: self.changes.is_responsive(id),

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::status_request;
 use crate::ids::{BrokerId, Voter};
+use crate::observations::quorum_observation::HOW_TO_BEGIN_AGAIN;
 use crate::quorum::bootstrap_rule::{BootstrapObstacle, VoterState, may_begin};
 use crate::quorum::encoding::peer_messages::{HelloResponse, PeerStatus, ReplicaKey};
 use crate::quorum::log::raft_log_storage::RaftLog;
@@ -149,7 +150,7 @@ pub(crate) fn check_can_bootstrap(
             }
             (PeerStatus::Accepted, _) => {
                 return Err(format!(
-                    "node {id} has different voters in its configuration, or has seen a metadata log of this cluster"
+                    "node {id} has different voters in its configuration, or knows of a metadata log of this cluster"
                 )
                 .into());
             }
@@ -194,7 +195,8 @@ pub(super) fn describe_existing_log(id: u64, voters: usize) -> String {
     };
     format!(
         "node {id} has the metadata log of this cluster; {advice}. If this node still has its old disk, mount it, or \
-         correct log.dirs. Only if a majority is lost permanently, use yakt recover, which can lose the newest changes"
+         correct log.dirs. Only if a majority is lost permanently, use yakt recover, which can lose the newest changes. \
+         {HOW_TO_BEGIN_AGAIN}"
     )
 }
 

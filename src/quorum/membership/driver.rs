@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, anyhow};
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::Raft;
@@ -18,9 +18,10 @@ use super::machine::{
     MemberFacts, MemberSetup, MemberTask, MembershipMachine, Stage, StartCondition, TaskOutcome,
 };
 use super::observers::{self, FetchedDataSink};
-use super::{join, known_servers, quorum_bootstrap};
+use super::{join, known_servers, quorum_bootstrap, reused_directory_id};
 use crate::environment::spawn_blocking;
 use crate::files::{read_small_text, write_durably};
+use crate::format::nearby::NearbyLog;
 use crate::ids::Uuid;
 use crate::locks::lock;
 use crate::observations::quorum_observation::PeerContact;
@@ -57,8 +58,11 @@ impl MembershipDriver {
         let (settings, security) = (&self.settings, self.identities.connection_security());
         let local_id = self.identities.local_key().node_id;
         let is_initial = self.initial_members.contains_key(&local_id);
+        let find_nearby_log = || NearbyLog::find(settings, Some(&settings.cluster_id));
+        let nearby_log = self.log.is_empty().then(find_nearby_log).flatten();
         let setup = MemberSetup {
             local_id,
+            nearby_log: nearby_log.map(|log| log.describe()),
             initial_voter_count: if is_initial { self.initial_members.len() } else { 0 },
             is_formatted_by_administrator: settings.is_formatted_by_administrator,
             is_expected: self.log.last_log_id().is_none() && (is_initial || settings.log_was_lost),
@@ -71,7 +75,10 @@ impl MembershipDriver {
             let id = read_small_text(&path).ok().and_then(|text| text.trim().parse().ok());
             self.identities.note_log_at(id.unwrap_or(local_id));
         }
-        self.identities.edit_signs(|signs| signs.is_lone_voter = setup.initial_voter_count == 1);
+        self.identities.edit_signs(|signs| {
+            signs.initial_voter_count = setup.initial_voter_count;
+            signs.has_nearby_log = setup.nearby_log.is_some();
+        });
         self.run(MembershipMachine::new(setup, Instant::now()))
     }
 
@@ -114,7 +121,7 @@ impl MembershipDriver {
         let is_member = identities.is_listed_in_membership();
         MemberFacts {
             signs: identities.signs(),
-            has_log: self.log.last_log_id().is_some() || self.log.vote().is_some(),
+            has_log: !self.log.is_empty(),
             is_member,
             is_voter: is_member && identities.voters().contains(&local_id),
             leads: self.raft.is_leader(),
@@ -134,6 +141,7 @@ impl MembershipDriver {
         observed.do_members_agree = do_members_agree;
         observed.is_no_member = !facts.is_member;
         observed.log_holder = facts.signs.log_holder.map(kafka_node_id);
+        observed.nearby_log = machine.setup.nearby_log.clone().filter(|_| !facts.has_log);
         observed.voter_sets =
             voter_sets.map(|set| set.iter().copied().map(kafka_node_id).collect()).collect();
         observed.joining_members =
@@ -145,9 +153,12 @@ impl MembershipDriver {
         self.identities.other_members().into_iter().any(|id| {
             let divergence = self.identities.divergence();
             let directory = self.identities.member_directory(id).unwrap_or_default();
+            // A node on another host may only have the id of a member that is down.
+            let contact =
+                lock(self.identities.observation()).contacts.get(&kafka_node_id(id)).copied();
+            let is_replaced = contact == Some(PeerContact::OtherDirectory);
             divergence.is_node_diverged(id, directory)
-                || divergence.is_node_diverged(id, Uuid::nil())
-                    && !self.identities.round_trips().contains_key(&id)
+                || is_replaced && divergence.is_node_diverged(id, Uuid::nil())
         })
     }
 
@@ -171,6 +182,13 @@ impl MembershipDriver {
                 let work = quorum_bootstrap::begin_log(raft, members, identities.clock().now());
                 Box::pin(async move { work.await.map(|()| TaskOutcome::Done) })
             }
+            MemberTask::ExitBesideLog => {
+                let reason = machine.setup.nearby_log.clone().unwrap_or_default();
+                Box::pin(async move { Err(anyhow!(reason)) })
+            }
+            MemberTask::RenewDirectoryId => Box::pin(async move {
+                reused_directory_id::renew(identities, settings).await.map(|()| TaskOutcome::Done)
+            }),
             MemberTask::StoreSighting(id) => Box::pin(async move {
                 let path = settings.metadata_log_dir.join(SIGHTING_FILE);
                 let write = move || write_durably(&path, format!("{id}\n").as_bytes());

@@ -45,7 +45,9 @@ pub(super) async fn request_join(identities: &PeerIdentities, settings: &Setting
         if identities.is_listed_in_membership() || identities.signs().has_been_voter {
             return TaskOutcome::Done;
         }
-        let Err(error) = send_add_voter(settings, server).await else { return TaskOutcome::Done };
+        let Err(error) = send_add_voter(identities, settings, server).await else {
+            return TaskOutcome::Done;
+        };
         // A refusal is more useful than the silence at another address of the name.
         if error.is::<JoinRefused>() || !failures.contains_key(&name) {
             failures.insert(name, error);
@@ -63,10 +65,17 @@ struct JoinRefused {
     text: String,
 }
 
-async fn send_add_voter(settings: &Settings, server: Result<KnownServer>) -> Result<()> {
+async fn send_add_voter(
+    identities: &PeerIdentities,
+    settings: &Settings,
+    server: Result<KnownServer>,
+) -> Result<()> {
     let mut connection = server?.connection;
     let mut body = BytesMut::new();
-    request_to_add_node(settings)?.encode(&mut body, VERSION)?;
+    let directory_id = identities.local_key().directory_id;
+    request_to_add_node(settings)?
+        .with_voter_directory_id(directory_id)
+        .encode(&mut body, VERSION)?;
     let response = connection.exchange_request(ApiKey::AddRaftVoter as i16, |out| {
         out.push(0); // no tagged fields in the header
         out.extend_from_slice(&body);

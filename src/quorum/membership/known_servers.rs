@@ -42,7 +42,12 @@ impl KnownServer {
         log: &RaftLog,
     ) -> Result<Option<QuorumStanding>> {
         let member = Member { directory_id: self.key.directory_id, ..Member::default() };
-        request_formats(identities, log, &mut self.connection, self.key.node_id, &member).await?;
+        let (connection, id) = (&mut self.connection, self.key.node_id);
+        let formats = request_formats(identities, log, connection, id, &member).await?;
+        // The first release closes the connection, and remembers nothing of this node.
+        if formats.is_none() && log.is_empty() {
+            identities.hard_states().note_informant(id);
+        }
         Ok(identities.divergence().standing_of(self.key))
     }
 }
@@ -65,7 +70,7 @@ pub(super) fn configured_servers(settings: &Settings) -> Vec<Member> {
     addresses.iter().map(|(host, port)| Member::from_address(host, *port)).collect()
 }
 
-/// Connects to all addresses of these servers at once, except to those of `skipped`. Each result comes with the server's name.
+/// Connects to all addresses of these servers at once, except to those of `skipped` and to former ones. Each result comes with the server's name.
 pub(super) fn connect_to_servers(
     identities: &PeerIdentities,
     mut servers: Vec<Member>,
@@ -75,6 +80,7 @@ pub(super) fn connect_to_servers(
     let name_of = |it: &Member| security.endpoint(&it.endpoints).map(|it| join(&it.host, it.port));
     let skipped = || skipped.iter().flat_map(|member| &member.endpoints);
     let mut names: BTreeSet<_> = skipped().map(|it| join(&it.host, it.port)).collect();
+    servers.retain(|server| !identities.former_addresses().contains(server));
     servers.retain(|server| name_of(server).is_ok_and(|name| names.insert(name)));
     let addresses_of = |it: &Endpoint| match it.host.parse() {
         Ok(address) => vec![SocketAddr::new(address, it.port)],

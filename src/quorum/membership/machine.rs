@@ -2,9 +2,11 @@
 //!
 //! The machine does no I/O. `driver.rs` gives it the facts, and runs the tasks that it returns. The rules are:
 //!
-//! 1. Only an initial voter begins a log, and only while its directory has never seen a log of the cluster. Several initial voters
-//!    must agree (`bootstrap_rule.rs`). Of several nodes that would each begin alone, the one with the lowest id does.
-//! 2. A node votes only under the directory id that the leader has added (`peers/identity_check.rs`).
+//! 1. Only an initial voter begins a log, and only while its directory has never seen a log of the cluster, and no directory near
+//!    it has one (`format/nearby.rs`). Several initial voters must agree (`bootstrap_rule.rs`). Of several nodes that would each
+//!    begin alone, the one with the lowest id does.
+//! 2. A node votes only under the directory id that the leader has added (`peers/identity_check.rs`). An empty directory with the
+//!    id of a lost one takes a new id (`reused_directory_id.rs`).
 //! 3. A node asks to be added if it takes the place of a voter, or joins automatically. Any other node observes.
 //! 4. A process that has served as a voter never asks to be added.
 //! 5. Every node compares its log with those of the servers that it knows and that are no members.
@@ -55,6 +57,9 @@ pub(super) enum MemberTask {
     /// Asks the known servers for their logs, and while the node is forming, the initial voters too.
     CompareLogs,
     BeginLog,
+    /// Ends the process: this node is the only voter, and its log is in another directory.
+    ExitBesideLog,
+    RenewDirectoryId,
     /// Stores that this node has a log of the cluster.
     StoreSighting(u64),
     AskToJoin,
@@ -98,7 +103,7 @@ pub(crate) enum StartCondition {
 }
 
 /// What does not change while the node runs.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct MemberSetup {
     pub(super) local_id: u64,
     /// The number of the initial voters; 0 if this node is not among them.
@@ -111,6 +116,8 @@ pub(super) struct MemberSetup {
     pub(super) sends_secret: bool,
     /// How long it waits for the call of a leader before it begins a log alone.
     pub(super) leader_wait: Duration,
+    /// The message about its log in another directory, if it has started without a log.
+    pub(super) nearby_log: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -131,7 +138,7 @@ pub(super) struct MemberFacts {
 }
 
 pub(super) struct MembershipMachine {
-    setup: MemberSetup,
+    pub(super) setup: MemberSetup,
     pub(super) stage: Stage,
     /// The last survey. The log begins with the directory ids in it.
     pub(super) survey: Option<ServerSurvey>,
@@ -151,7 +158,6 @@ pub(super) struct MembershipMachine {
 impl MembershipMachine {
     pub(super) fn new(setup: MemberSetup, now: Instant) -> Self {
         Self {
-            setup,
             stage: Stage::Empty,
             survey: None,
             may_begin: false,
@@ -162,6 +168,7 @@ impl MembershipMachine {
             has_leader: false,
             started_at: now,
             leader_seen_at: now,
+            setup,
         }
     }
 
@@ -199,10 +206,16 @@ impl MembershipMachine {
 
     fn needed_tasks(&self, facts: &MemberFacts, now: Instant) -> Vec<MemberTask> {
         use MemberTask::*;
+        let needs_new_id = facts.signs.needs_new_directory_id(facts.has_log);
         let mut tasks = match self.stage {
+            // The start writes `meta.properties` too, before the node listens.
+            _ if needs_new_id => {
+                Vec::from_iter(facts.signs.is_listening.then_some(RenewDirectoryId))
+            }
             _ if facts.leads => vec![],
             _ if facts.is_member && facts.has_leader && !facts.has_outdated_entry => vec![],
             _ if facts.is_member => vec![ReportAddress],
+            Stage::Forming if self.may_begin && facts.signs.has_nearby_log => vec![ExitBesideLog],
             Stage::Forming if self.may_begin => vec![BeginLog],
             Stage::Joining => vec![AskToJoin],
             Stage::Empty | Stage::Observer if self.setup.joins_automatically => {
@@ -267,13 +280,19 @@ impl MembershipMachine {
             TaskOutcome::IdInUse => (NO_MEMBER, "another node has its node.id".to_owned().into()),
             TaskOutcome::Failed(reason) => (NO_MEMBER, reason),
         };
-        Some(WaitMessage { text: format!("{prefix}: {}", reason.text), ..reason })
+        // A script that starts one node after another would wait for this one without a limit.
+        let holds_back_start_line = facts.signs.log_holder.is_some() && !facts.has_log;
+        let advice = if holds_back_start_line { START_THE_OTHERS } else { "" };
+        Some(WaitMessage { text: format!("{prefix}: {}{advice}", reason.text), ..reason })
     }
 
     /// Whether this node is the one that begins the log. The error says why none may.
     fn check_may_begin(&self, survey: &ServerSurvey, now: Instant) -> Result<bool, WaitMessage> {
         let MemberSetup { local_id, is_formatted_by_administrator, .. } = self.setup;
         if self.setup.initial_voter_count > 1 {
+            if let Some(text) = &self.setup.nearby_log {
+                return Err(text.clone().into());
+            }
             check_can_bootstrap(local_id, is_formatted_by_administrator, &survey.initial_voters)
         } else if let Some(id) = survey.lone_voters.iter().find(|id| **id < local_id) {
             Err(format!("node {id} is formatted as the only voter too, and begins the log").into())
@@ -312,3 +331,5 @@ impl MembershipMachine {
 }
 
 const NO_MEMBER: &str = "this node is not a member of a quorum yet. Add it with yakt add-controller. It cannot copy the log before that";
+const START_THE_OTHERS: &str = ". This node logs its start line only after it has reached a leader. If the other controllers are \
+    stopped, start them without waiting for that line";

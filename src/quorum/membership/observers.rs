@@ -221,12 +221,14 @@ async fn connect_to_leader(
     server: Result<KnownServer>,
 ) -> Result<KnownServer> {
     let mut server = server?;
-    for _ in 0..2 {
+    for is_referred in [false, true] {
         let (standing, id) = (server.exchange_status(identities, log).await?, server.key.node_id);
         let standing = standing.with_context(|| format!("node {id} runs an older release"))?;
         ensure!(!identities.divergence().has_diverged(server.key), "node {id} has another log");
         let leader = standing.leader.with_context(|| format!("node {id} knows no leader"))?;
-        if leader.directory_id == server.key.directory_id {
+        // Initial voters may have the same directory id. Then only the address tells which of them leads.
+        let owner_count = standing.voters.iter().filter(|it| **it == leader.directory_id).count();
+        if leader.directory_id == server.key.directory_id && (is_referred || owner_count <= 1) {
             return Ok(server);
         }
         let mut attempts = connect_to_servers(identities, vec![leader], &[]);

@@ -17,9 +17,15 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Makes a node that has just started ask the others, before it votes, which hard state they remember of it
 /// and whether they have the same log.
-pub(crate) fn begin_startup_check(identities: &PeerIdentities, log: &RaftLog) {
-    let has_state = log.vote().is_some() || log.last_log_id().is_some();
-    if has_state && has_majority_without_self(identities) {
+pub(crate) fn begin_startup_check(
+    identities: &PeerIdentities,
+    log: &RaftLog,
+    is_initial_voter: bool,
+) {
+    let has_state = !log.is_empty();
+    let may_be_older_copy = has_state && has_majority_without_self(identities);
+    let may_have_reused_id = !has_state && is_initial_voter;
+    if may_be_older_copy || may_have_reused_id {
         identities.hard_states().require_check_before_entries();
     }
     identities.hard_states().set_check_pending(

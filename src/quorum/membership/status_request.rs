@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use tokio::time::{Instant, error::Elapsed};
 
-use super::peer_comparison;
+use super::{peer_comparison, reused_directory_id};
 use crate::observations::quorum_observation::PeerContact;
 use crate::quorum::comparison::comparison_report::ComparisonReport;
 use crate::quorum::divergence::{LogReport, QuorumStanding, Relation};
@@ -152,7 +152,7 @@ pub(crate) fn write_status(
     identities.divergence().report_for_peer(to).encode(out);
     peer_comparison::own_report(identities).encode(out);
     let signs = identities.signs();
-    let is_lone_voter = signs.is_lone_voter && signs.log_holder.is_none();
+    let is_lone_voter = signs.initial_voter_count == 1 && signs.log_holder.is_none();
     identities.divergence().own_standing(is_lone_voter).encode(out);
 }
 
@@ -177,12 +177,23 @@ pub(crate) fn read_status(
             && theirs != own
     });
     let own_standing = divergence.own_standing(false);
-    let relation = if has_rival || standing.iter().any(|it| it.is_other_quorum(&own_standing)) {
+    let is_other_quorum = standing.iter().any(|it| it.is_other_quorum(&own_standing));
+    if log.is_empty() {
+        let remembered = &message.receiver_state;
+        reused_directory_id::on_remembered_state(
+            identities,
+            from.node_id,
+            remembered,
+            standing.as_ref(),
+        );
+    }
+    // The message about another log names the leader of this standing.
+    divergence.set_standing(from, standing);
+    let relation = if has_rival || is_other_quorum {
         divergence.mark_diverged(from, report.as_ref())
     } else {
         on_peer_hard_state(identities, log, from, &message, report.as_ref())
     };
-    divergence.set_standing(from, standing);
     identities.hard_states().note_informant(from.node_id);
     // A node that only has the id of a member says nothing about that member, and the link to a non-member sets no time limit.
     if identities.matches_membership(from) {

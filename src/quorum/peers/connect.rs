@@ -101,6 +101,7 @@ pub(crate) async fn exchange_request(
 /// Succeeds if this member answers at its address in the membership.
 pub(crate) async fn check_address(identities: &PeerIdentities, id: u64) -> Result<()> {
     let member = identities.member(id).context("it is no longer a member")?;
+    let member = identities.former_addresses().permitted_address(id, &member)?;
     let attempt = PeerConnection::open(identities.connection_security(), &member, CONNECT_TIMEOUT);
     connect_and_check_id(identities, attempt, CONNECT_TIMEOUT, id, &member).await.map(drop)
 }

@@ -12,13 +12,13 @@ use kafka_protocol::error::ResponseError;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
+use super::identity_check::PeerIdentities;
 use super::peer_connection::PeerConnection;
 use crate::ids::Voter;
 use crate::quorum::fault_handler::FaultHandler;
-use crate::quorum::openraft_types::Member;
+use crate::quorum::openraft_types::{Member, raft_node_id};
 use crate::quorum::publisher::Publisher;
 use crate::refusal::{self, Refusal};
-use crate::security::ConnectionSecurity;
 
 /// Capacity of the queue; further requests are refused.
 const QUEUE_MAX: usize = 1_024;
@@ -45,34 +45,30 @@ struct Request {
 pub(crate) struct Forwarder {
     queue: mpsc::Sender<Request>,
     publisher: Publisher,
-    security: ConnectionSecurity,
+    identities: PeerIdentities,
     dedicated_permits: Arc<Semaphore>,
 }
 
 impl Forwarder {
-    fn new(
-        queue: mpsc::Sender<Request>,
-        publisher: Publisher,
-        security: ConnectionSecurity,
-    ) -> Self {
+    fn new(queue: mpsc::Sender<Request>, publisher: Publisher, identities: PeerIdentities) -> Self {
         Self {
             queue,
             publisher,
-            security,
+            identities,
             dedicated_permits: Arc::new(Semaphore::new(DEDICATED_MAX)),
         }
     }
 
     pub(crate) fn start(
         publisher: Publisher,
-        security: ConnectionSecurity,
+        identities: PeerIdentities,
         time_limit: TimeLimit,
         fault: &FaultHandler,
     ) -> (Self, JoinHandle<()>) {
         let (queue, requests) = mpsc::channel(QUEUE_MAX);
-        let forwarder = Self::new(queue, publisher.clone(), security.clone());
+        let forwarder = Self::new(queue, publisher.clone(), identities.clone());
         let task =
-            ForwarderTask { publisher, security, time_limit, requests, leader_connection: None };
+            ForwarderTask { publisher, identities, time_limit, requests, leader_connection: None };
         (forwarder, fault.spawn_vital("the forwarder", task.run()))
     }
 
@@ -101,11 +97,11 @@ impl Forwarder {
     ) -> impl Future<Output = Result<Bytes>> + Send + use<> {
         let permit = Arc::clone(&self.dedicated_permits).try_acquire_owned();
         let publisher = self.publisher.clone();
-        let security = self.security.clone();
+        let identities = self.identities.clone();
         async move {
             let _permit = permit.map_err(|_| refusal::overloaded())?;
             let connection_attempt = async {
-                connect_to_leader(&security, &current_leader(&publisher)?, time_limit).await
+                connect_to_leader(&identities, &current_leader(&publisher)?, time_limit).await
             };
             let mut connection =
                 connection_attempt.await.map_err(|error| not_sent_refusal(&error))?;
@@ -121,12 +117,16 @@ fn not_sent_refusal(error: &anyhow::Error) -> Refusal {
 }
 
 async fn connect_to_leader(
-    security: &ConnectionSecurity,
+    identities: &PeerIdentities,
     leader: &Voter,
     time_limit: Duration,
 ) -> Result<PeerConnection> {
+    // While this node catches up, the applied voters can have addresses that the newest membership has replaced.
+    let id = raft_node_id(leader.id);
+    let entry = identities.member(id).unwrap_or_else(|| Member::from(leader));
+    let address = identities.former_addresses().permitted_address(id, &entry)?;
     let mut connection =
-        PeerConnection::open(security, &Member::from(leader), CONNECT_TIMEOUT).await?;
+        PeerConnection::open(identities.connection_security(), &address, CONNECT_TIMEOUT).await?;
     connection.time_limit = time_limit;
     Ok(connection)
 }
@@ -145,7 +145,7 @@ fn current_leader(publisher: &Publisher) -> Result<Voter> {
 
 struct ForwarderTask {
     publisher: Publisher,
-    security: ConnectionSecurity,
+    identities: PeerIdentities,
     time_limit: TimeLimit,
     requests: mpsc::Receiver<Request>,
     leader_connection: Option<ForwardConnection>,
@@ -253,7 +253,7 @@ impl ForwarderTask {
             self.drop_connection(&anyhow!("the leader changed"));
         }
         while self.leader_connection.is_none() {
-            match connect_to_leader(&self.security, &leader, (self.time_limit)()).await {
+            match connect_to_leader(&self.identities, &leader, (self.time_limit)()).await {
                 Ok(connection) => {
                     let in_flight = VecDeque::new();
                     self.leader_connection =
@@ -285,6 +285,13 @@ mod tests {
     use super::*;
     use crate::feed::PublishedState;
     use crate::ids::{BrokerId, Endpoint, QuorumView, Uuid};
+    use crate::quorum::encoding::peer_messages::ReplicaKey;
+    use crate::security::ConnectionSecurity;
+
+    fn local_identities() -> PeerIdentities {
+        let key = ReplicaKey { node_id: 1, directory_id: Uuid::from_u128(1) };
+        PeerIdentities::new("c".to_owned(), key, ConnectionSecurity::none(), Default::default())
+    }
 
     /// A publisher whose leader is at this port.
     fn publisher_with_leader(port: u16) -> Publisher {
@@ -299,15 +306,15 @@ mod tests {
     fn unstarted_forwarder(publisher: Publisher) -> (Forwarder, ForwarderTask) {
         let (queue, requests) = mpsc::channel(2);
         let time_limit = Duration::from_secs(60);
-        let security = ConnectionSecurity::none();
+        let identities = local_identities();
         let task = ForwarderTask {
             publisher: publisher.clone(),
-            security: security.clone(),
+            identities: identities.clone(),
             time_limit: Box::new(move || time_limit),
             requests,
             leader_connection: None,
         };
-        (Forwarder::new(queue, publisher, security), task)
+        (Forwarder::new(queue, publisher, identities), task)
     }
 
     /// A port without a listener.
@@ -336,8 +343,7 @@ mod tests {
         assert!(refusal.is::<Refusal>(), "the port is closed: {refusal:#}");
 
         let (queue, _requests) = mpsc::channel(1);
-        let full_forwarder =
-            Forwarder::new(queue, publisher_with_leader(port), ConnectionSecurity::none());
+        let full_forwarder = Forwarder::new(queue, publisher_with_leader(port), local_identities());
         let _first = full_forwarder.queue_request(0, Bytes::new());
         assert!(
             full_forwarder
@@ -413,7 +419,7 @@ mod tests {
     async fn dedicated_connections_are_limited() {
         let unresponsive_listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let publisher = publisher_with_leader(unresponsive_listener.local_addr().unwrap().port());
-        let forwarder = Forwarder::new(mpsc::channel(1).0, publisher, ConnectionSecurity::none());
+        let forwarder = Forwarder::new(mpsc::channel(1).0, publisher, local_identities());
         let send = || forwarder.send_unshared(0, Bytes::new(), Duration::from_millis(1));
         let in_flight: Vec<_> = (0..DEDICATED_MAX).map(|_| send()).collect();
         assert!(send().await.expect_err("there is no place").is::<Refusal>());
@@ -429,7 +435,7 @@ mod tests {
         let time_limit = Duration::from_millis(100);
         let (forwarder, _task) = Forwarder::start(
             publisher,
-            ConnectionSecurity::none(),
+            local_identities(),
             Box::new(move || time_limit),
             &FaultHandler::new(),
         );

@@ -172,6 +172,11 @@ impl PeerHardStates {
         }
     }
 
+    /// Whether this node has said what it remembers, or does not have to.
+    pub(crate) fn is_informed_by(&self, node: u64) -> bool {
+        lock(&self.0.informants).as_ref().is_none_or(|nodes| nodes.contains(&node))
+    }
+
     pub(crate) fn accepts_entries_of(&self, leader: u64) -> bool {
         let mut informants = lock(&self.0.informants);
         informants.take_if(|nodes| nodes.contains(&leader));

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::{BufMut, Bytes};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::identity_check::PeerIdentities;
 use crate::environment::spawn_blocking;
@@ -30,6 +30,8 @@ pub(crate) const FILE: &str = "promises-of-others";
 const MAGIC: &[u8; 4] = b"YPO1";
 /// Followers always acknowledge something new, so the file is written in this interval.
 const WRITE_INTERVAL: Duration = Duration::from_secs(5);
+/// How soon the first vote of a member is written.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The file and the hard states in it. Clones write it one after another.
 #[derive(Clone)]
@@ -55,12 +57,31 @@ impl PeerHardStatesFile {
         Self { path, identities, write_lock: Arc::default() }
     }
 
-    /// Writes the file periodically until the node stops.
+    /// Writes the file periodically until the node stops. The first vote of a member is written sooner, because it shows that
+    /// an empty directory with the same id is another one (`membership/reused_directory_id.rs`).
     pub(crate) async fn write_periodically(self) {
+        let members_with_vote = || -> Vec<ReplicaKey> {
+            let states = self.states_of_members().into_iter();
+            states.filter(|(_, state)| state.vote.is_some()).map(|(replica, _)| replica).collect()
+        };
+        let (mut saved_members, mut saved_at) = (members_with_vote(), Instant::now());
         loop {
-            sleep(WRITE_INTERVAL).await;
-            self.write().await;
+            sleep(CHECK_INTERVAL).await;
+            let members = members_with_vote();
+            if members != saved_members || saved_at.elapsed() >= WRITE_INTERVAL {
+                self.write().await;
+                (saved_members, saved_at) = (members, Instant::now());
+            }
         }
+    }
+
+    /// Only members are saved, because deleted directories would accumulate.
+    fn states_of_members(&self) -> Vec<(ReplicaKey, HardState)> {
+        let mut states = self.identities.hard_states().all_hard_states();
+        states.retain(|(replica, _)| {
+            self.identities.member_directory(replica.node_id) == Some(replica.directory_id)
+        });
+        states
     }
 
     /// Writes the hard states of all members. Errors are only logged: if the disk is full, the log ends the
@@ -69,12 +90,7 @@ impl PeerHardStatesFile {
         let states_file = self.clone();
         let task = spawn_blocking(move || {
             let _guard = lock(&states_file.write_lock);
-            let mut states = states_file.identities.hard_states().all_hard_states();
-            // Deleted directories would otherwise accumulate.
-            states.retain(|(replica, _)| {
-                states_file.identities.member_directory(replica.node_id)
-                    == Some(replica.directory_id)
-            });
+            let states = states_file.states_of_members();
             if states.is_empty() {
                 return Ok(());
             }

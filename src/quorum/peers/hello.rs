@@ -35,6 +35,11 @@ pub(crate) async fn send_hello(
     let mut input = ByteReader(response.await?);
     let (status, identity) = peer_messages::read_response_header(&mut input)?;
     let peer_reply = PeerReply { identity, status };
+    // Hello gets this status only for an excluded directory.
+    if status == PeerStatus::UnknownSender {
+        identities.note_log_at(identity.node_id);
+        identities.edit_signs(|signs| signs.is_excluded = true);
+    }
     if status != PeerStatus::Accepted {
         return Ok((peer_reply, None));
     }

@@ -10,6 +10,7 @@
 //!   membership that this node has yet to receive.
 //! * A node that comes with a directory which this node has excluded (`yakt recover`) is answered as an unknown sender.
 //! * A node that has just started votes only after it has asked the others what they remember of it (`hard_states.rs`).
+//! * An empty node under the directory id of a lost disk takes a new id first (`membership/reused_directory_id.rs`).
 //! * A node that has another metadata log of the cluster is refused (`divergence.rs`).
 //! * A node whose state differs from that of a majority does not become a candidate (`comparison/state_hashes.rs`).
 //! * A term that does not fit Kafka's epoch, or is far above this node's own, is refused. One forged vote must not
@@ -28,6 +29,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use super::former_addresses::FormerAddresses;
 use super::hard_states::PeerHardStates;
 use crate::ids::Uuid;
 use crate::locks::lock;
@@ -58,7 +60,10 @@ pub(crate) struct PeerIdentities(Arc<PeerIdentitiesInner>);
 #[derive(Debug)]
 struct PeerIdentitiesInner {
     cluster_id: Arc<str>,
-    local_key: ReplicaKey,
+    local_id: u64,
+    /// It changes if an empty directory has the id of a lost one (`membership/reused_directory_id.rs`).
+    directory_id: Mutex<Uuid>,
+    former_addresses: FormerAddresses,
     /// The keys for connections to others.
     security: ConnectionSecurity,
     /// Further addresses of nodes: at first those of `controller.quorum.voters`.
@@ -91,8 +96,16 @@ struct PeerIdentitiesInner {
 pub(crate) struct QuorumSigns {
     /// The first node that was seen with a log of this cluster.
     pub(crate) log_holder: Option<u64>,
-    /// This node is its only initial voter.
-    pub(crate) is_lone_voter: bool,
+    /// The number of the initial voters; 0 if this node is not among them.
+    pub(crate) initial_voter_count: usize,
+    /// It has started without a log, and has found its own in another directory (`format/nearby.rs`).
+    pub(crate) has_nearby_log: bool,
+    /// While it was empty, another node has remembered a vote or an entry of its directory id.
+    pub(crate) has_reused_directory_id: bool,
+    /// Another node has refused its directory id, because `yakt recover` has excluded that.
+    pub(crate) is_excluded: bool,
+    /// It has replaced its directory id. The two signs above are about the old one, also if they come later.
+    pub(crate) has_new_directory_id: bool,
     /// A leader has sent entries for this node id, but for another directory.
     pub(crate) is_called_as_member: bool,
     /// It has led, or a leader has sent it entries while it was a voter.
@@ -102,6 +115,14 @@ pub(crate) struct QuorumSigns {
     /// All its listeners accept connections.
     pub(crate) is_listening: bool,
     pub(crate) leader: Option<u64>,
+}
+
+impl QuorumSigns {
+    /// Whether this node must neither vote nor take entries before it has replaced its directory id. An excluded directory
+    /// with a log is the one that was excluded, and keeps its id.
+    pub(crate) fn needs_new_directory_id(&self, has_log: bool) -> bool {
+        !self.has_new_directory_id && (self.has_reused_directory_id || self.is_excluded && !has_log)
+    }
 }
 
 /// The last answer of a node.
@@ -148,20 +169,31 @@ impl PeerIdentities {
         configured_members: BTreeMap<u64, Member>,
     ) -> Self {
         let clock = Arc::new(QuorumClock::new(Arc::new(SystemClock::new())));
-        Self::with_clock(cluster_id, local_key, security, configured_members, clock)
+        let former_addresses = FormerAddresses::default();
+        Self::with_clock(
+            cluster_id,
+            local_key,
+            security,
+            configured_members,
+            former_addresses,
+            clock,
+        )
     }
 
-    /// The same with the clock that is compared with those of the others.
+    /// The same for a running node, with the clock that is compared with those of the others.
     pub(crate) fn with_clock(
         cluster_id: String,
         local_key: ReplicaKey,
         security: ConnectionSecurity,
         configured_members: BTreeMap<u64, Member>,
+        former_addresses: FormerAddresses,
         clock: Arc<QuorumClock>,
     ) -> Self {
         Self(Arc::new(PeerIdentitiesInner {
             cluster_id: cluster_id.into(),
-            local_key,
+            local_id: local_key.node_id,
+            directory_id: Mutex::new(local_key.directory_id),
+            former_addresses,
             security,
             alternate_addresses: Mutex::new(configured_members.into_iter().collect()),
             members: Mutex::default(),
@@ -248,14 +280,26 @@ impl PeerIdentities {
 
     /// This node.
     pub(crate) fn local_key(&self) -> ReplicaKey {
-        self.0.local_key
+        ReplicaKey { node_id: self.0.local_id, directory_id: *lock(&self.0.directory_id) }
+    }
+
+    /// Replaces a reused directory id.
+    pub(crate) fn set_directory_id(&self, directory_id: Uuid) {
+        *lock(&self.0.directory_id) = directory_id;
+        lock(&self.0.observation).renewed_directory_id = Some(directory_id);
+        self.edit_signs(|signs| signs.has_new_directory_id = true);
+    }
+
+    /// The addresses in the log to which this node must not connect.
+    pub(crate) fn former_addresses(&self) -> &FormerAddresses {
+        &self.0.former_addresses
     }
 
     /// The header of a request from this node.
     pub(crate) fn request_header(&self, node_id: u64, directory_id: Uuid) -> PeerRequestHeader {
         PeerRequestHeader {
             cluster_id: Arc::clone(&self.0.cluster_id),
-            from: self.0.local_key,
+            from: self.local_key(),
             to: ReplicaKey { node_id, directory_id },
         }
     }
@@ -312,16 +356,16 @@ impl PeerIdentities {
         lock(&self.0.members).get(&node).map(|member| member.directory_id)
     }
 
-    /// The member with this directory.
-    pub(crate) fn directory_owner(&self, directory: Uuid) -> Option<u64> {
+    /// The members with this directory id. Initial voters may have been given the same.
+    pub(crate) fn directory_owners(&self, directory: Uuid) -> Vec<u64> {
         let members = lock(&self.0.members);
-        let mut owners = members.iter().filter(|(_, member)| member.directory_id == directory);
-        owners.next().map(|(id, _)| *id).filter(|_| !directory.is_nil())
+        let owners = members.iter().filter(|(_, member)| member.directory_id == directory);
+        owners.map(|(id, _)| *id).filter(|_| !directory.is_nil()).collect()
     }
 
     /// All members except this node.
     pub(crate) fn other_members(&self) -> Vec<u64> {
-        lock(&self.0.members).keys().copied().filter(|id| *id != self.0.local_key.node_id).collect()
+        lock(&self.0.members).keys().copied().filter(|id| *id != self.0.local_id).collect()
     }
 
     /// All voters.
@@ -331,20 +375,22 @@ impl PeerIdentities {
 
     /// All voters except this node.
     pub(crate) fn other_voters(&self) -> Vec<u64> {
-        lock(&self.0.voters).iter().copied().filter(|id| *id != self.0.local_key.node_id).collect()
+        lock(&self.0.voters).iter().copied().filter(|id| *id != self.0.local_id).collect()
     }
 
-    /// The possible addresses of a node, the likeliest first: `member_entry`, the configured one, and the one where
-    /// it was found. They differ if nodes moved while there was no leader.
+    /// The possible addresses of a node, the likeliest first: `member_entry` unless it is a former address, the configured
+    /// one, and the one where it was found. They differ if nodes moved while there was no leader.
     pub(crate) fn candidate_addresses(&self, node: u64, member_entry: &Member) -> Vec<Member> {
         let member_address = |member: &Member| {
             member.endpoints.first().map(|member| (member.host.clone(), member.port))
         };
+        let first = self.0.former_addresses.permitted_address(node, member_entry).ok();
+        let first_address = first.as_ref().and_then(member_address);
         let alternate_addresses = lock(&self.0.alternate_addresses);
-        let alternates = alternate_addresses.iter().filter(|(id, member)| {
-            *id == node && member_address(member) != member_address(member_entry)
-        });
-        std::iter::once(member_entry).chain(alternates.map(|(_, member)| member)).cloned().collect()
+        let alternates = alternate_addresses
+            .iter()
+            .filter(|(id, member)| *id == node && member_address(member) != first_address);
+        first.into_iter().chain(alternates.map(|(_, member)| member.clone())).collect()
     }
 
     /// Notes that a node answered at this bootstrap server. Only members are stored, so their number is
@@ -394,24 +440,24 @@ impl PeerIdentities {
 
     /// Whether this node is a member, as far as it knows.
     pub(crate) fn is_member(&self) -> bool {
-        self.member_directory(self.0.local_key.node_id) == Some(self.0.local_key.directory_id)
+        self.member_directory(self.0.local_id) == Some(self.local_key().directory_id)
             && !self.is_removed()
     }
 
     /// Whether this node is a voter, as far as it knows.
     pub(crate) fn is_voter(&self) -> bool {
-        self.is_member() && lock(&self.0.voters).contains(&self.0.local_key.node_id)
+        self.is_member() && lock(&self.0.voters).contains(&self.0.local_id)
     }
 
     /// Whether the membership allows this node to be a candidate.
     pub(crate) fn can_campaign(&self) -> bool {
-        self.matches_membership(self.0.local_key) && !self.is_removed()
+        self.matches_membership(self.local_key()) && !self.is_removed()
     }
 
     /// Whether the membership lists this node, with its directory id or without one. A voter that was absent when the
     /// quorum was created has none until a leader adds it, and takes part in elections all the same.
     pub(crate) fn is_listed_in_membership(&self) -> bool {
-        self.member_directory(self.0.local_key.node_id).is_some() && self.can_campaign()
+        self.member_directory(self.0.local_id).is_some() && self.can_campaign()
     }
 
     /// Whether this node may begin an election now.
@@ -422,12 +468,12 @@ impl PeerIdentities {
     pub(crate) fn can_become_candidate(&self) -> bool {
         (self.is_listed_in_membership() || self.signs().is_committed_voter && self.can_campaign())
             && !self.0.peer_hard_states.is_check_pending()
-            && self.may_lead(self.0.local_key.node_id)
+            && self.may_lead(self.0.local_id)
     }
 
     /// Whether a voter may lead, as far as this node knows: one whose state differs from that of a majority must not.
     pub(crate) fn may_lead(&self, voter_id: u64) -> bool {
-        if voter_id == self.0.local_key.node_id {
+        if voter_id == self.0.local_id {
             !self.0.state_hashes.is_outvoted()
         } else {
             !self.0.state_hashes.is_peer_outvoted(voter_id)
@@ -441,9 +487,9 @@ impl PeerIdentities {
             PeerStatus::OtherCluster
         } else if self.is_directory_excluded(*from) {
             PeerStatus::UnknownSender
-        } else if to.node_id != self.0.local_key.node_id {
+        } else if to.node_id != self.0.local_id {
             PeerStatus::OtherIdentity
-        } else if !to.directory_id.is_nil() && to.directory_id != self.0.local_key.directory_id {
+        } else if !to.directory_id.is_nil() && to.directory_id != self.local_key().directory_id {
             // They have a quorum with the directory that this node lost.
             self.note_log_at(from.node_id);
             PeerStatus::OtherIdentity
@@ -464,7 +510,7 @@ impl PeerIdentities {
             PeerStatus::Accepted if self.0.peer_hard_states.is_check_pending() => {
                 PeerStatus::Refused
             }
-            PeerStatus::Accepted if !self.matches_membership(self.0.local_key) => {
+            PeerStatus::Accepted if !self.matches_membership(self.local_key()) => {
                 PeerStatus::OtherIdentity
             }
             PeerStatus::Accepted

@@ -12,7 +12,7 @@ use super::problem_kinds::ProblemKind::*;
 use super::remedies::sentence_about;
 use super::remedy_actions::RemedyAction::{self, *};
 use crate::ids::{BrokerId, Millis, QuorumView, ReplicaState};
-use crate::observations::quorum_observation::PeerContact;
+use crate::observations::quorum_observation::{HOW_TO_BEGIN_AGAIN, PeerContact};
 
 /// A voter that has not responded, or has lacked records, for longer than this has a problem.
 pub(super) const VOTER_FETCH_TIMEOUT_MS: Millis = 5_000;
@@ -123,6 +123,8 @@ impl<'a> ControllerProblems<'a> {
                     [own_id],
                 ))
                 .state(sentence_about("It has seen a metadata log at {controller}.", holder))
+                .state(holder.map(|_| format!("{HOW_TO_BEGIN_AGAIN}.")))
+                .state(observed.nearby_log.iter().map(|text| format!("{text}.")))
                 .advise(AskController.at(holder))
                 .advise(CheckControllers)
                 .advise(CorrectControllerIdentity.at([own_id]))

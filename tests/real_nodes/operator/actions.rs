@@ -14,6 +14,7 @@ use crate::cli::voters::VoterCommand;
 use crate::client::kafka_client::BootstrapControllers;
 use crate::format::{self, FormatOptions, InitialControllers};
 use crate::ids::BrokerId;
+use crate::real_nodes_sim::clones::Clones;
 use crate::real_nodes_sim::cluster::CLUSTER_ID;
 use crate::real_nodes_sim::hosts::{Host, PORT};
 use crate::real_nodes_sim::process::Process;
@@ -57,6 +58,12 @@ pub(super) enum Action {
     /// Waits until it has some new records.
     AwaitRecords,
     Pause(u64),
+    /// The disks of all voters are copied to these hosts.
+    CloneDisks(Vec<Host>),
+    /// So many of the clones start.
+    StartClones(usize),
+    /// Waits until the clones have a quorum, kills them, and checks that they have left the original alone.
+    CheckClones,
 }
 
 impl Action {
@@ -134,7 +141,7 @@ impl Operator<'_> {
     async fn perform(&self, host: Host, action: Action) -> Result<()> {
         let cluster = self.cluster;
         let id = || self.node_ids.borrow().get(&host).copied().context("YAKt is not installed");
-        if !matches!(action, Action::Install(_) | Action::MoveFrom(_)) {
+        if host != Host::CLIENTS && !matches!(action, Action::Install(_) | Action::MoveFrom(_)) {
             self.write_file(host, id()?);
         }
         match action {
@@ -206,9 +213,28 @@ impl Operator<'_> {
                 wait_until(|| end() >= goal).await?;
             }
             Action::Pause(ms) => sleep_ms(ms).await,
+            Action::CloneDisks(hosts) => {
+                self.clones.replace(Some(Clones::copy(cluster, &self.listed.borrow(), &hosts)));
+            }
+            Action::StartClones(count) => self.with_clones(|clones| {
+                clones.hosts().into_iter().take(count).for_each(|host| clones.start(host));
+            }),
+            Action::CheckClones => {
+                let result = wait_until(|| self.with_clones(|it| it.have_own_quorum())).await;
+                self.with_clones(|clones| {
+                    clones.kill();
+                    clones.check_isolation();
+                });
+                sleep_ms(1).await;
+                result?;
+            }
             command => run_command(host, self.run_yakt(host, command)).await?,
         }
         Ok(())
+    }
+
+    fn with_clones<T>(&self, access: impl FnOnce(&mut Clones) -> T) -> T {
+        access(self.clones.borrow_mut().as_mut().expect("the disks are cloned"))
     }
 
     async fn run_yakt(&self, host: Host, command: Action) -> Result<()> {

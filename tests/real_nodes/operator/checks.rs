@@ -7,6 +7,7 @@
 //! | `lost write` | No acknowledged write is lost. After a recovery or a second log, none is that all voters had. |
 //! | `majority` | After a slip, any smallest majority of each voter set in effect elects a leader on its current directories. |
 //! | `two logs` | Nodes with different writes that know and reach each other are not healthy. |
+//! | `clones` | A copy of a static quorum forms a quorum of its own, and never connects to the original controllers. |
 //! | `second log` | A node that has run beside the log of its cluster never leads an empty one, unless it has joined a single voter that began it. |
 
 use std::collections::BTreeSet;

@@ -104,6 +104,13 @@ impl Operator<'_> {
         let mut hosts = self.running_hosts();
         hosts.retain(|host| self.cluster.is_running(*host));
         let directory_id = |host: Host| self.cluster.observed().directory_ids[&host];
+        // An empty node can have the id of another directory, until it has met a node that remembers that.
+        let has_reused_id = |host: &Host| {
+            let [_, newest] = self.cluster.observed().views[host].quorum.memberships();
+            let is_formatted_id = self.is_initial_directory(directory_id(*host));
+            is_formatted_id && newest.position.is_none()
+        };
+        hosts.retain(|host| !has_reused_id(host));
         for &host in &hosts {
             let (id, path) = (directory_id(host), self.cluster.disk(host));
             let has_log = |it: &Host| {

@@ -51,6 +51,8 @@ pub(super) enum Procedure {
     RestartQuorum,
     /// A majority loses its disks first. With a slip, those hosts then run their start scripts.
     Recover,
+    /// The disks of a static quorum are copied for a second cluster, which runs for a while on the same network.
+    CloneQuorum,
 }
 
 /// The numbers choose an action of the procedure, in a circle.
@@ -127,6 +129,7 @@ impl Step {
             RestartQuorum,
             Recover,
             Recover,
+            CloneQuorum,
         ];
         let procedure = if number == 0 { SetUp } else { pick(random, &procedures) };
         let (action, target) = (random.random_range(0..60), pick(random, &[0, 0, 1, 2, 3]));
@@ -142,6 +145,7 @@ impl Step {
             _ => [Slip::CopiedFile, Slip::CopiedFile, Slip::CopiedFile, empty, older],
         });
         let slip = random.random_ratio(3, 5).then(|| pick(random, &slips));
+        let slip = slip.filter(|_| procedure != CloneQuorum);
         let down = Some(Incident::Down(random.random_range(1..=3)));
         let slow_syncs = FaultKind::SlowSyncs { ms: 1_000 };
         let kinds =

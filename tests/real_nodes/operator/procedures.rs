@@ -2,7 +2,7 @@
 
 use super::Operator;
 use super::actions::Action::{self, *};
-use super::plan::{Procedure, Slip, Step, Style};
+use super::plan::{Incident, Procedure, Slip, Step, Style};
 use crate::format::InitialControllers;
 use crate::ids::{Uuid, base64};
 use crate::real_nodes_sim::hosts::{Host, PORT};
@@ -22,6 +22,10 @@ pub(super) fn on(host: Host, actions: impl IntoIterator<Item = Action>) -> Actio
 /// Gives a host an empty disk, and makes it a voter.
 pub(super) fn rejoin(host: Host) -> Actions {
     on(host, [Kill, LoseDisk, Format(InitialControllers::None), Start, AddVoter])
+}
+
+fn initial_directory(host: Host) -> Uuid {
+    Uuid::from_u128(1_000 + host.0 as u128)
 }
 
 impl Operator<'_> {
@@ -51,7 +55,7 @@ impl Operator<'_> {
         // A node that is cut off cannot know whether its quorum is new, so the manual asks for the whole line.
         let await_vote = if step.incident.is_some() { AwaitVote } else { AwaitLine };
         let replace_disk = |host| {
-            let format = if self.is_static() {
+            let format = if self.is_static() || self.repeats_first_format(step) {
                 self.first_format(host)
             } else {
                 Format(InitialControllers::None)
@@ -106,6 +110,22 @@ impl Operator<'_> {
                 ]
                 .concat()
             }
+            Procedure::CloneQuorum if self.is_static() => {
+                // The files of brokers and controllers can still name a host that had a controller.
+                let is_unused = |host: &Host| !self.node_ids.borrow().contains_key(host);
+                let hosts: Vec<_> =
+                    (1..=HOST_MAX).map(Host).filter(is_unused).take(count).collect();
+                let started_count = if step.target == 0 { count / 2 + 1 } else { count };
+                let run_clones = [StartClones(started_count), Pause(AGEING_MS), CheckClones];
+                [
+                    each(&voters, &|it| on(it, [Stop])),
+                    on(Host::CLIENTS, [CloneDisks((hosts.len() == count).then_some(hosts)?)]),
+                    each(&voters, &|it| on(it, [Start])),
+                    on(Host::CLIENTS, [pause()]),
+                    on(Host::CLIENTS, [run_clones.clone(), run_clones].concat()),
+                ]
+                .concat()
+            }
             _ => return None,
         })
     }
@@ -144,8 +164,11 @@ impl Operator<'_> {
                     && self.cluster.is_running(host)
                     && self.listed.borrow().len() > 2;
                 let disk = self.cluster.new_disk();
-                let mount =
-                    [Mount(disk.clone()), self.script_format(host), Start, pause, Stop, Unmount];
+                let format = match self.repeats_first_format(step) {
+                    true => self.first_format(host),
+                    false => self.script_format(host),
+                };
+                let mount = [Mount(disk.clone()), format, Start, pause, Stop, Unmount];
                 actions.splice(position..position, on(host, mount));
                 if is_older {
                     actions.splice(
@@ -173,16 +196,15 @@ impl Operator<'_> {
         hosts.cycle().nth(index).expect("hosts are left")
     }
 
+    /// Whether `--initial-controllers` names this directory id.
+    pub(super) fn is_initial_directory(&self, id: Uuid) -> bool {
+        self.cluster.initial_voters().any(|host| initial_directory(host) == id)
+    }
+
     /// How this host is formatted in a new quorum.
     fn first_format(&self, host: Host) -> Action {
-        let voter = |it: Host| {
-            format!(
-                "{}@{}:{PORT}:{}",
-                it.0,
-                it.name(),
-                base64(Uuid::from_u128(1_000 + it.0 as u128))
-            )
-        };
+        let voter =
+            |it: Host| format!("{}@{}:{PORT}:{}", it.0, it.name(), base64(initial_directory(it)));
         match self.plan.style {
             Style::Unattended => Pause(0),
             Style::Static => Format(InitialControllers::Configured),
@@ -195,7 +217,21 @@ impl Operator<'_> {
         }
     }
 
-    /// How its start script formats an empty disk. No script gives a new directory the id of an old one.
+    /// Whether a new disk gets the command of the installation, and with it the id of an earlier directory. The checks know
+    /// directories by their ids, so this is left to the steps in which no second log can begin under these ids.
+    fn repeats_first_format(&self, step: Step) -> bool {
+        use Procedure::*;
+        let empties_one_disk = match (step.procedure, step.slip) {
+            (ReplaceDisk, None) => true,
+            (ReplaceDisksInTurn, None) => !matches!(step.incident, Some(Incident::Down(_))),
+            (Restart | RestartInTurn | RestartQuorum | Move, Some(Slip::EmptyDirectory(_))) => true,
+            _ => false,
+        };
+        let voter_count = self.listed.borrow().len().min(self.cluster.setup.voter_count);
+        self.plan.style == Style::InitialControllers && voter_count > 2 && empties_one_disk
+    }
+
+    /// How its start script formats an empty disk in all other steps.
     fn script_format(&self, host: Host) -> Action {
         match self.plan.style {
             Style::InitialControllers => Format(InitialControllers::None),

@@ -100,3 +100,13 @@ fn logs_of_removed_controllers_name_the_last_voter() {
     (plan.setup.sync_ms, plan.outages) = (30, vec![Vec::new()]);
     assert_passes(&plan);
 }
+
+#[test]
+fn disks_are_replaced_in_turn_with_the_format_command_of_the_installation() {
+    assert_passes(&plan(Style::InitialControllers, Step::of(ReplaceDisksInTurn)));
+}
+
+#[test]
+fn clones_leave_the_original_alone() {
+    assert_passes(&plan(Style::Static, Step::of(CloneQuorum)));
+}

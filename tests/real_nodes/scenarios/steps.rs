@@ -192,7 +192,7 @@ impl Cluster {
 /// Requests.
 impl Cluster {
     /// A client notices only at its next request that a node has closed an idle connection.
-    async fn drop_closed_connections(&self, host: Host) {
+    pub(super) async fn drop_closed_connections(&self, host: Host) {
         self.clients.send(host, 0, ApiVersionsRequest::default(), drop).await.unwrap();
     }
 

@@ -1,8 +1,12 @@
 //! A majority of the controllers has lost its directories, and the one with the real log is down or returns. A second log is never
 //! created by accident. If an administrator has created one, the two are never mixed.
 
+use super::waiting::wait_for_line;
 use super::*;
+use crate::format::{FormatOptions, format};
+use crate::real_nodes_sim::cluster::CLUSTER_ID;
 use crate::rules::health::ProblemKind;
+use crate::time_and_random::RandomSource;
 
 const WIPED: [Host; 2] = [Host(1), Host(2)];
 const KEPT: Host = Host(3);
@@ -149,5 +153,84 @@ fn assert_logs_are_not_mixed(keeps_ids: bool) {
         within_ms(2_000, cluster.wait_for_voters(&cluster.hosts())).await;
         check_final_states(cluster).await;
         cluster.assert_leads(leader, epoch);
+    });
+}
+
+/// Adds `metadata.log.dir` on a new disk, and formats it as a start script does. The old directory stays in `log.dirs`.
+fn add_metadata_directory(cluster: &Cluster, host: Host) {
+    cluster.configure(host, &format!("metadata.log.dir={}", cluster.new_disk().display()));
+    let cluster_id = CLUSTER_ID.to_owned();
+    let options = FormatOptions { cluster_id, ignore_formatted: true, ..FormatOptions::default() };
+    on_host(host, || format(&cluster.settings(host), &options, 0, &RandomSource::from_entropy()))
+        .unwrap();
+}
+
+#[test]
+fn voters_whose_logs_are_in_another_directory_begin_none() {
+    // One of them is enough, also if the others are really empty.
+    for changed_hosts in [&[Host(1), Host(2), KEPT][..], &[KEPT]] {
+        simulate(Setup::voters(3), async |cluster| {
+            cluster.form_quorum().await;
+            cluster.kill_nodes(&cluster.hosts()).await;
+            for host in cluster.hosts() {
+                match changed_hosts.contains(&host) {
+                    true => add_metadata_directory(cluster, host),
+                    false => cluster.wipe_disk(host),
+                }
+            }
+            cluster.start_nodes(&cluster.hosts()).await;
+            assert_no_bootstrap(cluster).await;
+            let text = format!("{} holds the metadata of cluster", cluster.disk(KEPT).display());
+            assert!(wait_for_line(&text).await.contains("To begin again"));
+            let health = cluster.clients.status(KEPT).await.unwrap().unwrap().unwrap();
+            assert!(health.problems[0].hint.contains(&text), "{health:?}");
+        });
+    }
+}
+
+#[test]
+fn voter_whose_log_is_in_another_directory_joins() {
+    simulate(Setup::voters(3), async |cluster| {
+        cluster.form_quorum().await;
+        for host in cluster.hosts() {
+            cluster.stop_node(host).await;
+            add_metadata_directory(cluster, host);
+            cluster.start_nodes(&[host]).await;
+            within_ms(1_500, cluster.wait_for_voters(&cluster.hosts())).await;
+            check_final_states(cluster).await;
+        }
+    });
+}
+
+#[test]
+fn sole_voter_whose_log_is_in_another_directory_exits() {
+    simulate(Setup::voters(1), async |cluster| {
+        let (host, epoch) = cluster.form_quorum().await;
+        cluster.stop_node(host).await;
+        add_metadata_directory(cluster, host);
+        let remedy = format!("metadata.log.dir={}", cluster.disk(host).display());
+        // The first start leaves an empty store.
+        for _ in 0..2 {
+            let error = cluster.start_until_error(host).await;
+            assert!(error.contains(&format!("Otherwise set {remedy} ")), "{error}");
+        }
+        cluster.configure(host, &remedy);
+        cluster.start_nodes(&[host]).await;
+        cluster.wait_for_leader_after(epoch).await;
+        assert_eq!(cluster.write_count(host), OLD_WRITE_COUNT);
+    });
+}
+
+#[test]
+fn emptied_voters_say_how_to_go_on() {
+    simulate(Setup::voters(3), async |cluster| {
+        lose_two_disks(cluster).await;
+        cluster.start_nodes(&[KEPT, WIPED[0]]).await;
+        let line = wait_for_line("If the cluster was emptied on purpose, begin again").await;
+        assert!(line.ends_with("start them without waiting for that line"), "{line}");
+        assert!(world::logged_lines("Kafka Server started: controller 1 has no").is_empty());
+        cluster.drop_closed_connections(WIPED[0]).await;
+        let health = cluster.clients.status(WIPED[0]).await.unwrap().unwrap().unwrap();
+        assert!(health.problems[0].hint.contains("begin again"), "{health:?}");
     });
 }

@@ -2,7 +2,7 @@
 
 use openraft::async_runtime::WatchReceiver;
 
-use crate::ids::{Epoch, Voter};
+use crate::ids::{Epoch, Uuid, Voter};
 use crate::quorum::Quorum;
 use crate::quorum::encoding::raft_values;
 use crate::quorum::log::store_layout;
@@ -20,6 +20,21 @@ impl Quorum {
                 directories: stored.nodes().map(|(id, it)| (*id, it.directory_id)).collect(),
             }
         })
+    }
+
+    /// Returns the directory id of this node as soon as it is not this one.
+    pub(crate) fn wait_for_other_directory_id(
+        &self,
+        id: Uuid,
+    ) -> impl Future<Output = Uuid> + use<> {
+        let identities = self.0.latencies.identities.clone();
+        async move {
+            let mut signs = identities.watch_signs();
+            while identities.local_key().directory_id == id {
+                signs.changed().await.ok();
+            }
+            identities.local_key().directory_id
+        }
     }
 
     /// The epoch of the vote on the disk.
