@@ -13,4 +13,5 @@ pub mod read_kubernetes_secrets;
 pub mod log_fetcher;
 pub mod quorum_description;
 pub mod detect_returned_controller;
+pub(crate) mod detect_yakt_leader;
 pub mod end_quorum_epoch;

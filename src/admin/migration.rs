@@ -23,8 +23,8 @@ mod transfer_quorum;
 pub mod in_place;
 mod remove_controller_role;
 
-pub(crate) use from_kafka::note_followed_copy;
 pub use from_kafka::{check_migration_target, migrate_from_kafka};
+pub(crate) use from_kafka::{check_no_yakt_controller, note_followed_copy};
 pub use in_place::migrate_in_place;
 pub use remove_controller_role::{RoleRemovalPlan, restore_controller_role};
 pub use transfer_quorum::{MigrationOutcome, migrate_to_kafka, wait_for_leader};

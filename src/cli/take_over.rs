@@ -56,7 +56,7 @@ async fn migrate_from_directories(
     check: bool,
 ) -> anyhow::Result<()> {
     let copies = KafkaQuorumCopies::read(from)?;
-    let findings = check_and_print_findings(&copies, &settings, &[])?;
+    let findings = check_and_print_findings(&copies, &settings, &[]).await?;
     if check {
         print_broker_warnings(&copies, &settings).await?;
         return print_line(match findings.running.as_slice() {
@@ -85,7 +85,7 @@ async fn migrate_from_running_quorum(
     let warnings = follower.check_voters().await?;
     follower.catch_up().await?;
     let copies = read_complete_copy(&directory, &follower)?;
-    check_and_print_findings(&copies, &settings, &warnings)?;
+    check_and_print_findings(&copies, &settings, &warnings).await?;
     if check {
         print_broker_warnings(&copies, &settings).await?;
         return print_line("No obstacles found.");
@@ -105,7 +105,7 @@ fn read_complete_copy(
 }
 
 /// Prints what was found, with warnings. It fails if something prevents the migration.
-fn check_and_print_findings(
+async fn check_and_print_findings(
     copies: &KafkaQuorumCopies,
     settings: &Settings,
     warnings: &[String],
@@ -118,6 +118,7 @@ fn check_and_print_findings(
     }
     ensure!(findings.obstacles.is_empty(), "{}", findings.obstacles.join("; "));
     migration::check_migration_target(settings, &copies.best().owner.cluster_id)?;
+    migration::check_no_yakt_controller(settings, copies).await?;
     print_line(&format!("After the migration, {}.", describe_requirement(settings)))?;
     Ok(findings)
 }

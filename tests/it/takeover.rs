@@ -14,7 +14,8 @@ use yakt::records::batch::{Batch, CutTail};
 use yakt::records::control::ControlRecord;
 
 use crate::binary::{
-    YAKT, assert_refused, start_standalone, successful_stdout, temp_directory, yakt_command,
+    YAKT, assert_refused, start_node, start_standalone, successful_stdout, temp_directory,
+    yakt_command,
 };
 
 const LOG: &str = "00000000000000000000.log";
@@ -184,6 +185,53 @@ fn follow_flag_is_rejected_for_single_controller_quorum() {
     let expected = "--follow needs three or more controllers, not 1: stop them, and name their directories with --from";
     assert_refused(root.path(), &follow, expected);
     assert_refused(root.path(), &follow[..5], expected);
+}
+
+/// Each node has one volume, so YAKt's directory is a folder of Kafka's.
+#[test]
+fn migration_inside_the_old_directories_has_one_leader() {
+    let root = temp_directory();
+    let (root, (_, addresses)) = (root.path(), three_voter_configs());
+    let ids = [3000, 3001, 3002];
+    let voters = ids.iter().zip(&addresses).map(|(id, address)| format!("{id}@{address}"));
+    let voters = voters.collect::<Vec<_>>().join(",");
+    for (id, address) in ids.iter().zip(&addresses) {
+        create_kafka_log_dir(root, *id, 9, &[LOG]);
+        let text = format!(
+            "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://{address}\ncontroller.listener.names=CONTROLLER\n\
+             controller.quorum.voters={voters}\nlog.dirs={id}/yakt\nyakt.http.listeners=http://127.0.0.1:0\n"
+        );
+        fs::write(root.join(format!("{id}.properties")), text).unwrap();
+    }
+    let start =
+        |id: i32| start_node(root, &["run", &format!("{id}.properties"), "--cluster-id", "c"]);
+    let run =
+        |args: &str| yakt_command(root, &args.split(' ').collect::<Vec<_>>()).output().unwrap();
+    let take_over = |id: i32| run(&format!("take-over -c {id}.properties --from 3000 --from 3001"));
+    let error_of = |id: i32| {
+        let output = take_over(id);
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        String::from_utf8(output.stderr).unwrap()
+    };
+
+    // All are started too early, and begin no empty cluster.
+    let [first, second, third] = ids.map(start);
+    for node in [&first, &second, &third] {
+        node.wait_for_log("holds Apache Kafka's metadata log of cluster c");
+        assert!(node.get_json("/v1/quorum")["leader"].is_null());
+    }
+    let findings = String::from_utf8(run("doctor 3000.properties").stdout).unwrap();
+    assert!(findings.contains("run yakt take-over on one node only"), "{findings}");
+    assert!(error_of(3000).ends_with("3000/yakt: stop it first\n"));
+    [first, third].into_iter().for_each(Node::kill);
+
+    successful_stdout(take_over(3000));
+    let first = start(3000);
+    [&first, &second].into_iter().for_each(Node::wait_until_ready);
+    let error = error_of(3002);
+    assert!(error.contains("has cluster c already, with node 3000 as its leader"), "{error}");
+    start(3002).wait_until_ready();
+    first.wait_for_response_text("/metrics", "\nkafka_server_raft_metrics_number_of_voters 3\n");
 }
 
 /// YAKt nodes substitute for Apache's controllers here; `compat/run take-over-live` uses the real ones.
