@@ -7,6 +7,9 @@
 //! Kafka's linger delays every write, which limits a client that waits for each response to some 35 writes a second. Here the
 //! rate of a stream is measured without a linger, and requests are collected only while the stream keeps that rate. The first
 //! request of an API after a pause is no part of a stream, and ends the wait for all.
+//!
+//! The stream must keep its rate in requests and in records. Only the first shows a slowed client that writes nothing, and only
+//! the second shows one that writes much in few requests. Requests without records begin no collection, because they cost brokers nothing.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +26,7 @@ const STREAM_AGE_MS_MIN: i64 = 2_000;
 const COLLECTION_MS_MAX: i64 = 30_000;
 /// A collected stream must keep this share of its rate.
 const RATE_PERCENT_MIN: i64 = 75;
-/// The longest gap that a stream can make up for with earlier records.
+/// The longest gap that a stream can make up for with earlier requests or records.
 const CREDIT_MS_MAX: i64 = 300;
 /// The longest pause after collections that have slowed their stream.
 const BACKOFF_MS_MAX: i64 = 16_000;
@@ -67,6 +70,8 @@ impl AppendLinger {
             self.waiting_requests.extend(requests.extract_if(.., |it| is_write(it)));
         } else {
             requests.splice(..0, self.waiting_requests.drain(..));
+            self.stream.new_request_count +=
+                requests.iter().filter(|it| is_write(it)).count() as i64;
         }
         requests
     }
@@ -106,32 +111,46 @@ struct WriteStream {
     /// The begin of the measurement, or of the collection.
     started_at: Ticks,
     batch_count: i64,
-    record_count: i64,
-    /// During a collection: the records a second that the stream must keep.
-    required_rate: Option<i64>,
-    /// How far the stream is ahead of that rate.
-    credit_ms: i64,
+    /// The requests that were decided since the last batch, without heartbeats.
+    new_request_count: i64,
+    requests: StreamRate,
+    records: StreamRate,
+    is_collecting: bool,
     next_collection_at: Ticks,
     backoff_ms: i64,
 }
 
+/// The rate of the requests of a stream, or of its records.
+#[derive(Default)]
+struct StreamRate {
+    /// Since the begin of the measurement.
+    count: i64,
+    /// During a collection: the number in a second that the stream must keep.
+    required_rate: i64,
+    /// How far the stream is ahead of that rate.
+    credit_ms: i64,
+}
+
 impl WriteStream {
     fn next_batch_at(&self) -> Option<Ticks> {
-        self.required_rate.map(|_| self.last_batch_at.plus_ms(self.linger_ms))
+        self.is_collecting.then(|| self.last_batch_at.plus_ms(self.linger_ms))
     }
 
     fn note_batch(&mut self, record_count: i64, now: Ticks) {
         let gap_ms = now.ms_since(std::mem::replace(&mut self.last_batch_at, now));
         let age_ms = now.ms_since(self.started_at);
+        let request_count = std::mem::take(&mut self.new_request_count);
         self.batch_count += 1;
-        self.record_count += record_count;
+        self.requests.count += request_count;
+        self.records.count += record_count;
         if gap_ms > STREAM_AGE_MS_MIN {
             (self.next_collection_at, self.backoff_ms) = (now.plus_ms(STREAM_AGE_MS_MIN), 0);
-            self.restart(None);
-        } else if let Some(rate) = self.required_rate {
-            self.credit_ms =
-                (self.credit_ms + record_count * 1_000 / rate - gap_ms).min(CREDIT_MS_MAX);
-            if self.credit_ms < 0 || age_ms >= COLLECTION_MS_MAX {
+            self.restart(false);
+        } else if self.is_collecting {
+            self.requests.update_credit(request_count, gap_ms);
+            self.records.update_credit(record_count, gap_ms);
+            let is_slowed = self.requests.credit_ms < 0 || self.records.credit_ms < 0;
+            if is_slowed || age_ms >= COLLECTION_MS_MAX {
                 // After a longer collection, the stream itself has changed.
                 let has_failed = age_ms < STREAM_AGE_MS_MIN;
                 self.backoff_ms = if has_failed {
@@ -140,19 +159,29 @@ impl WriteStream {
                     0
                 };
                 self.next_collection_at = now.plus_ms(self.backoff_ms);
-                self.restart(None);
+                self.restart(false);
             }
         } else if age_ms >= WINDOW_MS {
             let saves_batches = self.batch_count * self.linger_ms > age_ms;
-            let rate = (self.record_count * 10 * RATE_PERCENT_MIN / age_ms).max(1);
-            self.credit_ms = self.credit_ms.max(self.linger_ms * 3 / 4);
-            self.restart((saves_batches && now >= self.next_collection_at).then_some(rate));
+            for rate in [&mut self.requests, &mut self.records] {
+                rate.required_rate = (rate.count * 10 * RATE_PERCENT_MIN / age_ms).max(1);
+                rate.credit_ms = rate.credit_ms.max(self.linger_ms * 3 / 4);
+            }
+            self.restart(saves_batches && now >= self.next_collection_at);
         }
     }
 
-    fn restart(&mut self, required_rate: Option<i64>) {
-        (self.started_at, self.required_rate) = (self.last_batch_at, required_rate);
-        (self.batch_count, self.record_count) = (0, 0);
+    fn restart(&mut self, is_collecting: bool) {
+        (self.started_at, self.is_collecting) = (self.last_batch_at, is_collecting);
+        (self.batch_count, self.requests.count, self.records.count) = (0, 0, 0);
+    }
+}
+
+impl StreamRate {
+    /// Notes a batch of a collection, which has come `gap_ms` after the one before.
+    fn update_credit(&mut self, count: i64, gap_ms: i64) {
+        self.credit_ms =
+            (self.credit_ms + count * 1_000 / self.required_rate - gap_ms).min(CREDIT_MS_MAX);
     }
 }
 

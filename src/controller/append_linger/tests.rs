@@ -16,6 +16,8 @@ struct Trial {
     linger: AppendLinger,
     now: Ticks,
     random: SmallRng,
+    /// What a request of the independent clients writes, and one of the waiting client.
+    record_counts: [i64; 2],
 }
 
 #[derive(Debug, Default)]
@@ -31,6 +33,7 @@ impl Trial {
             linger: AppendLinger::new(linger_ms),
             now: Ticks(0).plus_ms(60_000),
             random: SmallRng::seed_from_u64(seed),
+            record_counts: [1, 1],
         }
     }
 
@@ -66,7 +69,8 @@ impl Trial {
                 continue;
             }
             let batch = self.linger.admit(requests, self.now);
-            self.linger.note_records(batch.len() as i64, self.now);
+            let record_count = batch.iter().map(|it| self.record_counts[it.version as usize]).sum();
+            self.linger.note_records(record_count, self.now);
             let Some(oldest) = batch.first() else { continue };
             assert!(batch.is_sorted_by_key(|it| it.arrived));
             counts.batches += 1;
@@ -115,6 +119,48 @@ fn client_that_waits_for_each_response_keeps_its_rate() {
         let counts = trial.run(100, rate, Some(pause_ms));
         assert!(counts.of_waiting_client * pause_ms > 98_000, "{rate}, {pause_ms}: {counts:?}");
     }
+}
+
+#[test]
+fn waiting_client_keeps_its_rate_with_requests_that_write_nothing_or_much() {
+    for (rate, record_count) in [(50, 0), (100, 0), (500, 100)] {
+        let mut trial = Trial { record_counts: [1, record_count], ..Trial::new(LINGER_MS, 0) };
+        trial.run(5, rate, None);
+        trial.run(COLLECTION_MS_MAX / 1_000, rate, Some(6));
+        let counts = trial.run(100, rate, Some(6));
+        assert!(counts.of_waiting_client * 6 > 95_000, "{rate}, {record_count}: {counts:?}");
+    }
+}
+
+#[test]
+fn stream_that_writes_nothing_never_waits() {
+    let mut trial = Trial { record_counts: [0, 1], ..Trial::new(LINGER_MS, 0) };
+    assert_eq!(trial.run(30, 500, Some(100)).longest_wait_ms, 0);
+}
+
+#[test]
+fn heartbeats_do_not_hide_that_a_client_is_slowed() {
+    let mut trial = Trial::new(LINGER_MS, 0);
+    // Each millisecond has a heartbeat, and every twentieth a write. The script sends 5 ms after each response.
+    let (mut next_request_at, mut script_count) = (Some(trial.now), 0);
+    for ms in 0..60_000 {
+        trial.now = trial.now.plus_ms(1);
+        let versions = [
+            (ms % 20 == 0).then_some(0),
+            next_request_at.take_if(|time| *time <= trial.now).map(|_| OF_WAITING_CLIENT),
+        ];
+        let requests =
+            versions.into_iter().flatten().map(|it| trial.request(ApiKey::CreateAcls, it));
+        let requests = requests.chain([trial.request(ApiKey::BrokerHeartbeat, 0)]).collect();
+        let mut batch = trial.linger.admit(requests, trial.now);
+        batch.retain(|it| it.request.heartbeat().is_none());
+        let record_count = batch.iter().filter(|it| it.version == 0).count();
+        trial.linger.note_records(record_count as i64, trial.now);
+        if record_count < batch.len() {
+            (next_request_at, script_count) = (Some(trial.now.plus_ms(5)), script_count + 1);
+        }
+    }
+    assert!(script_count * 5 > 57_000, "{script_count}");
 }
 
 #[test]
