@@ -123,7 +123,9 @@ impl FetchServer {
                     bytes_max,
                     defers_high_watermark,
                 } => {
-                    let batches = self.reader.read_batches(&state.log, offset, bytes_max).await;
+                    let broker = fetch::replica(request, version).0;
+                    let batches =
+                        self.reader.read_batches(broker, &state.log, offset, bytes_max).await;
                     let batches = batches.inspect_err(log_error).ok()?;
                     let is_last = batches.next_offset == Some(state.log.end());
                     if defers_high_watermark && !is_last {
@@ -242,8 +244,11 @@ impl FetchServer {
                 FetchSnapshotDecision::Answer(response) => return Some((response, error)),
                 FetchSnapshotDecision::Piece { response, snapshot, position, bytes_max } => {
                     snapshot.touch(ctx.now);
-                    let chunk =
-                        self.reader.read_chunk(Arc::clone(&snapshot), position, bytes_max).await;
+                    let broker = request.replica_id;
+                    let chunk = self
+                        .reader
+                        .read_chunk(broker, Arc::clone(&snapshot), position, bytes_max)
+                        .await;
                     if snapshot.damage().is_some() {
                         continue;
                     }

@@ -12,6 +12,7 @@
 //! Controllers get their snapshots and entries another way, and need nothing of these limits.
 
 pub(super) mod large_responses;
+mod repeated_downloads;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -21,12 +22,13 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use self::large_responses::{DownloadSource, LARGE_RESPONSE_BYTES_MAX, LargeResponses};
+use self::repeated_downloads::RepeatedDownloads;
 use super::fetch::FETCH_BYTES_MAX;
 use super::metadata_log::{self, MetadataLog};
 use super::snapshot_file::{BLOCK_BYTES, CHUNK_BYTES_MAX, Snapshot};
 use crate::environment::allocator::reclaim_freed_memory;
 use crate::environment::spawn_blocking;
-use crate::ids::Offset;
+use crate::ids::{BrokerId, Offset};
 use crate::locks::lock;
 use crate::records::batch::{BATCH_BYTES_MAX, Batch};
 
@@ -49,6 +51,7 @@ pub(super) struct FetchReader {
     buffers: Arc<Mutex<BTreeMap<BufferKey, Weak<CountedBuffer>>>>,
     new_buffer: Arc<Notify>,
     large_responses: Arc<LargeResponses>,
+    repeated_downloads: Arc<RepeatedDownloads>,
 }
 
 /// Consecutive whole batches.
@@ -107,6 +110,7 @@ impl Default for FetchReader {
             buffers: Arc::default(),
             new_buffer: Arc::default(),
             large_responses: Arc::default(),
+            repeated_downloads: Arc::default(),
         }
     }
 }
@@ -115,6 +119,7 @@ impl FetchReader {
     /// Verified bytes of a snapshot from `position` on, which is within the file: at most `bytes_max`.
     pub(super) async fn read_chunk(
         &self,
+        broker: BrokerId,
         snapshot: Arc<Snapshot>,
         position: u64,
         bytes_max: usize,
@@ -125,7 +130,9 @@ impl FetchReader {
                 snapshot: Arc::clone(&snapshot),
                 bytes_max: bytes_max.min(LARGE_RESPONSE_BYTES_MAX),
             };
-            if let Some((chunk, _)) = self.read_large(Arc::new(source), position as i64).await {
+            if let Some((chunk, _)) =
+                self.read_large(broker, Arc::new(source), position as i64).await
+            {
                 return Ok(chunk);
             }
         }
@@ -165,13 +172,14 @@ impl FetchReader {
     /// Whole batches from the one that contains `offset` on: at least one, and otherwise up to `bytes_max`.
     pub(super) async fn read_batches(
         &self,
+        broker: BrokerId,
         log: &MetadataLog,
         offset: Offset,
         bytes_max: usize,
     ) -> Result<JoinedBatches> {
         if bytes_max > FETCH_BYTES_MAX && is_far_behind(log, offset) {
             let source = LogSource { log: log.clone(), bytes_max };
-            if let Some((bytes, end)) = self.read_large(Arc::new(source), offset).await {
+            if let Some((bytes, end)) = self.read_large(broker, Arc::new(source), offset).await {
                 return Ok(JoinedBatches { bytes, next_offset: Some(end) });
             }
         }

@@ -123,15 +123,12 @@ async fn measure_catch_up(
     let before_mb = process::resident_mb(cluster.nodes[0].pid());
     let readers =
         [("", MAX_BYTES, None), (".big", BIG_BYTES, None), (".far", BIG_BYTES, Some(ROUND_TRIP))];
-    for (suffix, bytes_max, round_trip) in readers.repeat(3) {
-        let stats = fetch_whole_log(
-            &cluster.nodes[0].address,
-            &cluster.id,
-            FIRST_REPLICA,
-            bytes_max,
-            round_trip,
-        )
-        .await?;
+    // Each download has its own id, because a broker that begins again gets small responses.
+    let ids = FIRST_REPLICA + DOWNLOAD_COUNT.cast_signed()..;
+    for ((suffix, bytes_max, round_trip), id) in readers.repeat(3).into_iter().zip(ids) {
+        let stats =
+            fetch_whole_log(&cluster.nodes[0].address, &cluster.id, id, bytes_max, round_trip)
+                .await?;
         let transfer =
             if partitions == LOG_PARTITIONS { stats.log_transfer } else { stats.snapshot_transfer };
         results.record(subject, &format!("catch_up.{source}{suffix}"), transfer.mb_per_second());

@@ -15,6 +15,8 @@ use crate::ids::{METADATA_TOPIC, METADATA_TOPIC_ID};
 use crate::records::batch::{Batch, CutTail};
 use crate::time_and_random::ManualClock;
 
+const MIB: usize = 1024 * 1024;
+
 struct Node {
     published_state: watch::Sender<Arc<PublishedState>>,
     clock: Arc<ManualClock>,
@@ -47,6 +49,18 @@ fn fetch_request(epoch: i32, offset: i64, max_wait_ms: i32) -> FetchRequest {
         .with_topics(vec![topic]);
     request.replica_state.replica_id = BrokerId(1);
     request
+}
+
+/// A request for the snapshot that ends at offset 4.
+fn snapshot_request(position: usize) -> FetchSnapshotRequest {
+    let id = SnapshotId::default().with_epoch(2).with_end_offset(4);
+    let partition = PartitionSnapshot::default()
+        .with_current_leader_epoch(5)
+        .with_snapshot_id(id)
+        .with_position(position as i64);
+    let name = TopicName(METADATA_TOPIC.into());
+    let topic = TopicSnapshot::default().with_name(name).with_partitions(vec![partition]);
+    FetchSnapshotRequest::default().with_topics(vec![topic])
 }
 
 /// Error, high watermark and base offsets of the batches in a response.
@@ -214,14 +228,7 @@ async fn snapshot_is_fetched_in_chunks() {
     let node = test_node(state_with_snapshots(leader_state(), &[(2, 4)]));
     let mut file = Vec::new();
     while file.len() < 10 {
-        let id = SnapshotId::default().with_epoch(2).with_end_offset(4);
-        let partition = PartitionSnapshot::default()
-            .with_current_leader_epoch(5)
-            .with_snapshot_id(id)
-            .with_position(file.len() as i64);
-        let name = TopicName(METADATA_TOPIC.into());
-        let topic = TopicSnapshot::default().with_name(name).with_partitions(vec![partition]);
-        let request = FetchSnapshotRequest::default().with_max_bytes(4).with_topics(vec![topic]);
+        let request = snapshot_request(file.len()).with_max_bytes(4);
         let response = node.fetch_server.fetch_snapshot(&request, 1, "CONTROLLER").await.unwrap();
         let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.error_code, partition.size), (0, 10));
@@ -230,6 +237,56 @@ async fn snapshot_is_fetched_in_chunks() {
     }
     assert_eq!(file, b"0123456789");
     assert!(node.published_state.borrow().snapshots[0].is_being_downloaded(node.clock.ticks()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn broker_that_repeats_a_position_gets_small_chunks_for_that_download() {
+    let directory = tempfile::tempdir().unwrap();
+    let id = crate::feed::snapshot_file::SnapshotId { epoch: 2, end_offset: 4 };
+    std::fs::write(directory.path().join(id.file_name()), vec![7; 4 * MIB]).unwrap();
+    let snapshots = Arc::new(vec![Arc::new(Snapshot::open(directory.path(), id).unwrap())]);
+    let node = test_node(PublishedState { snapshots, ..leader_state() });
+    // The pause before the request in seconds, the broker, and the position and the size of the response in MiB.
+    for (pause, broker, position, expected) in [
+        (0, 1, 0, 2),
+        (2, 1, 0, 1),
+        (40, 1, 1, 1),
+        (40, 1, 2, 1),
+        // A broker can also begin again when a later response is lost.
+        (2, 2, 0, 2),
+        (2, 2, 2, 2),
+        (2, 2, 0, 1),
+        // All consumers have the same id.
+        (2, -1, 0, 2),
+        (2, -1, 0, 2),
+        // This is another download.
+        (60, 1, 0, 2),
+    ] {
+        tokio::time::sleep(Duration::from_secs(pause)).await;
+        let request = snapshot_request(position * MIB)
+            .with_replica_id(BrokerId(broker))
+            .with_max_bytes(2 * MIB as i32);
+        let response = node.fetch_server.fetch_snapshot(&request, 1, "CONTROLLER").await.unwrap();
+        let chunk = &response.topics[0].partitions[0].unaligned_records;
+        assert_eq!(chunk.len(), expected * MIB, "broker {broker} at {position} MiB");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn broker_that_repeats_an_offset_gets_small_responses_unless_it_was_idle() {
+    let node = test_node(leader_state());
+    let batch_count = async |offset| {
+        let request = fetch_request(5, offset, 0).with_max_bytes(8 * MIB as i32);
+        summarize_response(node.fetch_server.fetch(&request, 17, "CONTROLLER").await).2.len()
+    };
+    // Two of these batches exceed 1 MiB.
+    let records = 50_000;
+    assert_eq!([batch_count(24).await, batch_count(24).await], [0, 0]);
+    node.publish(|state| {
+        (0..3).for_each(|_| state.log.push(test_batch(state.log.end(), 5, records)));
+    });
+    assert_eq!([batch_count(24).await, batch_count(24).await], [3, 1]);
+    assert_eq!(batch_count(24 + records as i64).await, 1);
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 //!
 //! The next one is read while this one is sent. They are not shared, so that many brokers cannot fill the network with them.
 //! A broker gives up on a response after two seconds, so a slow transfer ends all large ones until the downloads are over.
+//! `repeated_downloads.rs` ends them for one broker whose slow transfer the controller cannot see.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
@@ -14,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{BufferKey, FetchReader, SMALL_READ_BYTES};
 use crate::environment::spawn;
+use crate::ids::BrokerId;
 use crate::locks::lock;
 
 /// Brokers before Kafka 4.3 ask for this much.
@@ -118,6 +120,7 @@ impl FetchReader {
     /// The bytes and the position after them. With `None` the request gets an ordinary read, which also reports any error.
     pub(super) async fn read_large(
         &self,
+        broker: BrokerId,
         source: Arc<dyn DownloadSource>,
         position: i64,
     ) -> Option<(Bytes, i64)> {
@@ -125,6 +128,9 @@ impl FetchReader {
         let (responses, started_at) = (Arc::clone(&self.large_responses), Instant::now());
         if let Some(end) = lock(&responses.paused_until).as_mut().filter(|end| started_at < **end) {
             *end = started_at + PAUSE;
+            return None;
+        }
+        if !self.repeated_downloads.note_request(broker, source.key(position), started_at) {
             return None;
         }
         let claim = lock(&responses.reads_ahead).remove(&source.key(position));

@@ -11,6 +11,7 @@ use super::large_responses::{LARGE_BUFFERS_MAX, PAUSE, REUSE_TIME_MAX, TRANSFER_
 use super::*;
 use crate::feed::metadata_log::tests::{Store, test_batch};
 use crate::feed::snapshot_file::SnapshotId;
+use crate::ids::NO_BROKER;
 
 const MIB: usize = 1024 * 1024;
 
@@ -38,7 +39,7 @@ fn logs_of(count: usize, records: usize) -> (Vec<Batch>, MetadataLog, MetadataLo
 async fn readers_of_one_chunk_share_its_buffer() {
     let (snapshot, content) = snapshot_of(2);
     let reader = FetchReader::default();
-    let read = || reader.read_chunk(Arc::clone(&snapshot), 0, MIB).map(Result::unwrap);
+    let read = || reader.read_chunk(NO_BROKER, Arc::clone(&snapshot), 0, MIB).map(Result::unwrap);
     let chunks = join_all((0..1_000).map(|_| read())).await;
     assert!(chunks.iter().all(|chunk| *chunk == content[..MIB]));
     let buffers: BTreeSet<_> = chunks.iter().map(|chunk| chunk.as_ptr()).collect();
@@ -52,7 +53,9 @@ async fn stalled_readers_take_bounded_memory_and_stop_no_download() {
     let (snapshot, content) = snapshot_of(BUFFER_BYTES_MAX / MIB + 2);
     let reader = FetchReader::default();
     let read = |position: usize| {
-        reader.read_chunk(Arc::clone(&snapshot), position as u64, MIB).map(Result::unwrap)
+        reader
+            .read_chunk(NO_BROKER, Arc::clone(&snapshot), position as u64, MIB)
+            .map(Result::unwrap)
     };
     let mut stalled_chunks = Vec::new();
     for position in (0..content.len()).step_by(MIB) {
@@ -73,13 +76,13 @@ async fn batches_are_shared_and_fewer_without_memory() {
     let (batches, stored_log, log_in_memory) = logs_of(40, 100);
     for log in [stored_log, log_in_memory] {
         let reader = FetchReader::default();
-        let first = reader.read_batches(&log, 0, MIB).await.unwrap();
+        let first = reader.read_batches(NO_BROKER, &log, 0, MIB).await.unwrap();
         assert_eq!((&first.bytes, first.next_offset), (&metadata_log::join(&batches), Some(4_000)));
         let _rest = reader.try_reserve(BUFFER_BYTES_MAX - first.bytes.len()).unwrap();
-        let second = reader.read_batches(&log, 0, MIB).await.unwrap();
+        let second = reader.read_batches(NO_BROKER, &log, 0, MIB).await.unwrap();
         assert_eq!(second.bytes.as_ptr(), first.bytes.as_ptr());
 
-        let other = reader.read_batches(&log, 100, MIB).await.unwrap();
+        let other = reader.read_batches(NO_BROKER, &log, 100, MIB).await.unwrap();
         let count = SMALL_READ_BYTES / batches[0].len();
         assert_eq!(other.bytes, metadata_log::join(&batches[1..=count]));
         assert_eq!(other.next_offset, Some(batches[count].next_offset()));
@@ -91,8 +94,11 @@ async fn shared_batches_never_pass_the_high_watermark() {
     let (batches, stored_log, _) = logs_of(40, 100);
     let earlier_log = MetadataLog::new(3_000, [], Arc::new(Store(batches)));
     let reader = FetchReader::default();
-    let _later_batches = reader.read_batches(&stored_log, 0, MIB).await.unwrap();
-    assert_eq!(reader.read_batches(&earlier_log, 0, MIB).await.unwrap().next_offset, Some(3_000));
+    let _later_batches = reader.read_batches(NO_BROKER, &stored_log, 0, MIB).await.unwrap();
+    assert_eq!(
+        reader.read_batches(NO_BROKER, &earlier_log, 0, MIB).await.unwrap().next_offset,
+        Some(3_000)
+    );
 }
 
 #[tokio::test]
@@ -100,13 +106,17 @@ async fn only_a_large_batch_from_the_disk_waits_for_memory() {
     let (batches, stored_log, log_in_memory) = logs_of(2, 5_000);
     let reader = FetchReader::default();
     let mut all_memory = reader.try_reserve(BUFFER_BYTES_MAX).unwrap();
-    let from_memory = reader.read_batches(&log_in_memory, 0, MIB).await.unwrap();
+    let from_memory = reader.read_batches(NO_BROKER, &log_in_memory, 0, MIB).await.unwrap();
     assert_eq!(from_memory.bytes.as_ptr(), batches[0].0.as_ptr());
 
     let without_memory = reader.read_within(&stored_log, 0, MIB, None).unwrap();
     assert_eq!(without_memory.err(), Some((0, batches[0].len())));
-    let mut from_disk =
-        pin!(join_all((0..10).map(|offset| reader.read_batches(&stored_log, offset, MIB))));
+    let mut from_disk = pin!(join_all((0..10).map(|offset| reader.read_batches(
+        NO_BROKER,
+        &stored_log,
+        offset,
+        MIB
+    ))));
     let waited = tokio::time::timeout(std::time::Duration::from_millis(50), &mut from_disk).await;
     assert!(waited.is_err());
     drop(all_memory.split(batches[0].len()));
@@ -142,7 +152,9 @@ async fn few_readers_get_large_chunks_and_an_abandoned_download_keeps_no_memory(
     let (snapshot, content) = snapshot_of(20);
     let reader = FetchReader::default();
     let read = |position: usize| {
-        reader.read_chunk(Arc::clone(&snapshot), position as u64, usize::MAX).map(Result::unwrap)
+        reader
+            .read_chunk(NO_BROKER, Arc::clone(&snapshot), position as u64, usize::MAX)
+            .map(Result::unwrap)
     };
     for (index, expected) in content[7..].chunks(8 * MIB).enumerate() {
         assert!(read(7 + index * 8 * MIB).await == expected);
@@ -164,7 +176,10 @@ async fn downloads_use_two_buffers_again_and_free_them_afterwards() {
     let mut addresses = BTreeSet::new();
     for (index, expected) in content[7..].chunks(8 * MIB).enumerate() {
         let position = (7 + index * 8 * MIB) as u64;
-        let chunk = reader.read_chunk(Arc::clone(&snapshot), position, usize::MAX).await.unwrap();
+        let chunk = reader
+            .read_chunk(NO_BROKER, Arc::clone(&snapshot), position, usize::MAX)
+            .await
+            .unwrap();
         assert!(chunk == expected);
         addresses.insert(chunk.as_ptr());
     }
@@ -179,7 +194,8 @@ async fn downloads_use_two_buffers_again_and_free_them_afterwards() {
 async fn slow_transfer_ends_large_chunks_while_downloads_go_on() {
     let (snapshot, _) = snapshot_of(3);
     let reader = FetchReader::default();
-    let read = || reader.read_chunk(Arc::clone(&snapshot), 0, 2 * MIB).map(Result::unwrap);
+    let read =
+        || reader.read_chunk(NO_BROKER, Arc::clone(&snapshot), 0, 2 * MIB).map(Result::unwrap);
     let slow_chunk = read().await;
     tokio::time::sleep(2 * TRANSFER_TIME_MAX).await;
     drop(slow_chunk);
@@ -199,10 +215,12 @@ async fn batches_that_were_read_ahead_never_pass_the_high_watermark() {
         [(&stored_log, &stored_log, count + 2), (&log_in_memory, &earlier_log, count + 1)]
     {
         let reader = FetchReader::default();
-        let first = reader.read_batches(log, 0, 2 * MIB).await.unwrap();
+        let first = reader.read_batches(NO_BROKER, log, 0, 2 * MIB).await.unwrap();
         assert!(first.bytes == metadata_log::join(&batches[..count]));
-        let rest =
-            reader.read_batches(next_log, first.next_offset.unwrap(), 2 * MIB).await.unwrap();
+        let rest = reader
+            .read_batches(NO_BROKER, next_log, first.next_offset.unwrap(), 2 * MIB)
+            .await
+            .unwrap();
         assert!(rest.bytes == metadata_log::join(&batches[count..end]));
     }
 }
