@@ -79,8 +79,8 @@ impl MatchingAcls {
         if self.scanned_count > SCANNED_MAX {
             return Err(Refusal::new(
                 ResponseError::PolicyViolation,
-                "The filters would examine too many ACLs. Specify the resource type and name, or \
-                 send fewer filters at once.",
+                "The filters would examine too many ACLs. Specify the resource type, its name and \
+                 the principal, or send fewer filters at once.",
             ));
         }
         let mut matching_acls = Vec::new();
@@ -243,6 +243,36 @@ mod tests {
         assert_eq!(scan_count(0, &topic), Ok(2));
         assert_eq!(scan_count(SCANNED_MAX, &match_all_filter()), Ok(4));
         assert_eq!(scan_count(SCANNED_MAX + 1, &topic), Err(ResponseError::PolicyViolation));
+    }
+
+    #[test]
+    fn filter_with_a_principal_reads_few_of_the_acls_of_a_resource() {
+        let mut fixture = cluster_fixture();
+        // 500 users, and one user with 500 hosts.
+        let entry = |id: u128| match id {
+            ..600 => acl_record(id, 3, "b", &format!("User:{id}")),
+            _ => AccessControlEntryRecord {
+                host: format!("h{id}"),
+                ..acl_record(id, 3, "b", "User:300-hosts")
+            },
+        };
+        fixture.write_records((100..1_100).map(entry));
+        for entry in (100..1_100).step_by(37).map(entry) {
+            let by_principal = match_all_filter()
+                .with_principal_filter(Some(entry.principal.into()))
+                .with_host_filter(Some(entry.host.into()));
+            let by_name = by_principal
+                .clone()
+                .with_resource_type_filter(2)
+                .with_resource_name_filter(Some("b".into()));
+            let by_pattern = |pattern| by_name.clone().with_pattern_type_filter(pattern);
+            for filter in [by_pattern(3), by_pattern(2), by_pattern(1), by_principal] {
+                let mut matches = MatchingAcls::default();
+                matches.apply_filter(&fixture.decision_context(3), &acl_filter(&filter)).unwrap();
+                assert_eq!(Vec::from_iter(matches.removed_ids), [entry.id]);
+                assert!(matches.scanned_count < 110, "{}: {filter:?}", matches.scanned_count);
+            }
+        }
     }
 
     #[test]

@@ -72,12 +72,18 @@ impl AclsImage {
         resource_type: i8,
         name: &str,
     ) -> impl Iterator<Item = &Stamped<AccessControlEntryRecord>> + use<'_> {
-        let start_key = AccessControlEntryRecord {
+        self.iter_from_entry(AccessControlEntryRecord {
             resource_type,
             resource_name: name.to_owned(),
             pattern_type: i8::MIN,
             ..AccessControlEntryRecord::default()
-        };
+        })
+    }
+
+    pub(super) fn iter_from_entry(
+        &self,
+        start_key: AccessControlEntryRecord,
+    ) -> impl Iterator<Item = &Stamped<AccessControlEntryRecord>> + use<'_> {
         self.by_resource.range(AclByResource::new(start_key, Stamp::default())..).map(|acl| &*acl.0)
     }
 

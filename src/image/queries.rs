@@ -204,6 +204,13 @@ impl Image {
     ) -> impl Iterator<Item = &Stamped<AccessControlEntryRecord>> + use<'_> {
         self.acls.iter_from_resource(resource_type, name)
     }
+    /// The same from this entry on, which need not exist. Those of one resource are ordered by principal, then by host.
+    pub(crate) fn acls_from_entry(
+        &self,
+        start_key: AccessControlEntryRecord,
+    ) -> impl Iterator<Item = &Stamped<AccessControlEntryRecord>> + use<'_> {
+        self.acls.iter_from_entry(start_key)
+    }
     /// The entries of this principal that apply to a resource of this type and name: literal, wildcard and
     /// prefixed ones. The time hardly depends on the number of other entries.
     pub fn acls_about<'a>(

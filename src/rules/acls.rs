@@ -6,10 +6,12 @@
 
 pub(super) mod host;
 
+use std::cmp::Ordering;
 use std::fmt;
 
 use kafka_protocol::error::ResponseError;
 
+use crate::ids::Uuid;
 use crate::image::acls::{LITERAL, PREFIXED, WILDCARD};
 use crate::image::{Image, Stamped};
 use crate::records::AccessControlEntryRecord;
@@ -197,6 +199,9 @@ pub struct AclFilter<'a> {
 /// The principal of entries that apply to all users (`StandardAuthorizerData.WILDCARD_PRINCIPAL`, 4.3.1).
 pub const ALL_USERS: &str = "User:*";
 
+/// A filter reads so many entries of one resource before it searches for its next match. A search costs about as much.
+const ENTRIES_BETWEEN_SEARCHES: usize = 32;
+
 impl<'a> AclFilter<'a> {
     /// The entries that apply to the topic of this name, for any principal.
     pub fn applying_to_topic(name: &'a str) -> Self {
@@ -245,18 +250,51 @@ impl<'a> AclFilter<'a> {
     }
 
     /// The entries that the filter can match, ordered by resource: those with its type and name. If the name
-    /// can match others, it does not narrow them down.
+    /// can match others, it does not narrow them down. In a resource with many entries, most of those with another principal or
+    /// host are left out, because `kafka-acls.sh --remove` sends one filter for each entry.
     pub fn candidates(
         &self,
         image: &'a Image,
     ) -> impl Iterator<Item = &'a Stamped<AccessControlEntryRecord>> + use<'a> {
         let kind = Some(self.resource_type).filter(|kind| *kind != ANY);
         let name = self.resource_name.filter(|_| kind.is_some() && self.pattern_type != MATCH);
-        let entries = image.acls_from(kind.unwrap_or(i8::MIN), name.unwrap_or_default());
-        entries.take_while(move |entry| {
-            kind.is_none_or(|kind| entry.resource_type == kind)
-                && name.is_none_or(|name| entry.resource_name == name)
+        let resource = (kind.unwrap_or(i8::MIN), name.unwrap_or_default(), i8::MIN);
+        let mut entries = image.acls_from_entry(search_key(resource, "", ""));
+        let (filter, mut last_resource, mut read_count) = (*self, resource, 0);
+        std::iter::from_fn(move || {
+            let entry = entries.next().filter(|entry| {
+                kind.is_none_or(|kind| entry.resource_type == kind)
+                    && name.is_none_or(|name| entry.resource_name == name)
+            })?;
+            let resource = resource_of(entry);
+            read_count = if resource == last_resource { read_count + 1 } else { 1 };
+            last_resource = resource;
+            if read_count % ENTRIES_BETWEEN_SEARCHES == 0
+                && let Some(key) = filter.next_possible_match(entry)
+            {
+                entries = image.acls_from_entry(key);
+            }
+            Some(entry)
         })
+    }
+
+    /// A key after this entry, such that nothing between them matches. `None` if the next entry can match.
+    fn next_possible_match(
+        &self,
+        entry: &AccessControlEntryRecord,
+    ) -> Option<AccessControlEntryRecord> {
+        let resource @ (kind, name, pattern_type) = resource_of(entry);
+        let next_resource = || Some(search_key((kind, name, pattern_type.checked_add(1)?), "", ""));
+        if !self.matches_pattern(entry) {
+            return next_resource();
+        }
+        let principal = self.principal?;
+        let host_order = self.host.map_or(Ordering::Equal, |host| entry.host.as_str().cmp(host));
+        match entry.principal.as_str().cmp(principal).then(host_order) {
+            Ordering::Less => Some(search_key(resource, principal, self.host.unwrap_or_default())),
+            Ordering::Equal => None,
+            Ordering::Greater => next_resource(),
+        }
     }
 
     /// Whether the filter matches this entry (`AclBindingFilter.matches`, 4.3.1).
@@ -290,10 +328,34 @@ impl<'a> AclFilter<'a> {
     }
 }
 
+/// The type, the name and the pattern type of a resource.
+type ResourcePattern<'a> = (i8, &'a str, i8);
+
+fn resource_of(entry: &AccessControlEntryRecord) -> ResourcePattern<'_> {
+    (entry.resource_type, &entry.resource_name, entry.pattern_type)
+}
+
+/// The least of all possible entries with this resource, principal and host.
+fn search_key(
+    (resource_type, name, pattern_type): ResourcePattern<'_>,
+    principal: &str,
+    host: &str,
+) -> AccessControlEntryRecord {
+    AccessControlEntryRecord {
+        id: Uuid::nil(),
+        resource_type,
+        resource_name: name.to_owned(),
+        pattern_type,
+        principal: principal.to_owned(),
+        host: host.to_owned(),
+        operation: i8::MIN,
+        permission_type: i8::MIN,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::Uuid;
     use crate::rules::test_cluster::TestCluster;
 
     /// An entry from text: `TOPIC LITERAL orders User:alice * READ ALLOW`.
@@ -408,6 +470,37 @@ mod tests {
         assert_matches("ANY ANY - - - ANY DENY", "3");
         assert_matches("99 ANY - - - ANY ANY", "");
         assert_matches("ANY 99 - - - ANY ANY", "");
+    }
+
+    #[test]
+    fn candidates_include_every_match_in_the_order_of_resources() {
+        let mut fixture = TestCluster::new();
+        // Each of the eight resources has 4 principals with 6 hosts and 3 operations.
+        fixture.write_records((0..576).map(|id: usize| AccessControlEntryRecord {
+            id: Uuid::from_u128(id as u128 + 1),
+            resource_type: [TOPIC, GROUP][id % 2],
+            resource_name: ["a", "ab"][id / 2 % 2].to_owned(),
+            pattern_type: [LITERAL, PREFIXED][id / 4 % 2],
+            principal: format!("User:{}", id / 8 % 4),
+            host: format!("h{}", id / 32 % 6),
+            operation: [3, 4, 5][id / 192],
+            permission_type: ALLOW,
+        }));
+        let principals = [None, Some("User:"), Some("User:1"), Some("User:3"), Some("User:4")];
+        for number in 0..2 * 3 * 4 * 5 * 4 {
+            let filter = AclFilter {
+                resource_type: [ANY, GROUP][number % 2],
+                resource_name: [None, Some("a"), Some("ab")][number / 2 % 3],
+                pattern_type: [ANY, MATCH, LITERAL, PREFIXED][number / 6 % 4],
+                principal: principals[number / 24 % 5],
+                host: [None, Some("h0"), Some("h4"), Some("h5")][number / 120],
+                operation: ANY,
+                permission_type: ANY,
+            };
+            let matches = fixture.image.acls_from(i8::MIN, "").filter(|it| filter.matches(it));
+            let found_ids = filter.find(&fixture.image).map(|it| it.id);
+            assert!(found_ids.eq(matches.map(|it| it.id)), "{filter:?}");
+        }
     }
 
     #[test]
