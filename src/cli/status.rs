@@ -160,14 +160,14 @@ fn format_json(
     Ok(serde_json::to_string_pretty(&document)?)
 }
 
-/// The status as text, on one screen.
+/// The status as text, on one screen. All text of the response is escaped, because it can come from any release.
 fn format_status(
     status: &ClusterStatus,
     details: &StatusDetails,
     probed_voters: &[ProbedVoter],
 ) -> String {
     let observer = details.observer.as_ref();
-    let mut text = format!("Cluster     {}\n", status.cluster_id);
+    let mut text = format!("Cluster     {}\n", escape_line(&status.cluster_id));
     text += &match &status.quorum {
         Some(quorum) => format_quorum(quorum) + &format_versions(quorum, details),
         None => format_leaderless_quorum(probed_voters),
@@ -195,7 +195,7 @@ fn format_status(
     }
     text.extend(details.notes.iter().map(|note| format!("Note        {}\n", escape_line(note))));
     text.extend(observer.map(format_observer_report));
-    text.extend(health.moves.iter().map(|moves| format!("Moves       {moves}\n")));
+    text.extend(health.moves.iter().map(|moves| format!("Moves       {}\n", escape_line(moves))));
     if health.problems.is_empty() {
         return text + "Cluster is healthy.";
     }
@@ -208,7 +208,8 @@ fn format_status(
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
             names = format!(": {names}{more}");
         }
-        text += &format!("\n  {:8}  {summary}{names}\n            {hint}", severity.name());
+        let title = format!("{:8}  {summary}{names}", severity.name());
+        text += &format!("\n  {}\n            {}", escape_line(&title), escape_line(hint));
     }
     text
 }
@@ -232,7 +233,9 @@ pub(super) fn format_observer_report(report: &ObserverReport) -> String {
     for (kind, findings) in
         [("Obstacle", &report.migration_obstacles), ("Warning", &report.migration_warnings)]
     {
-        text.extend(findings.iter().map(|finding| format!("            {kind}: {finding}.\n")));
+        text.extend(
+            findings.iter().map(|it| format!("            {kind}: {}.\n", escape_line(it))),
+        );
     }
     text
 }
@@ -299,7 +302,7 @@ fn format_quorum(quorum: &QuorumStatus) -> String {
             Some(ms) => format!("lags by {lag} records for {} s", ms / 1_000),
             None => "no fetch received by this leader".to_owned(),
         };
-        let address = address.as_deref().unwrap_or("address not known");
+        let address = escape_line(address.as_deref().unwrap_or("address not known"));
         text += &format!("            {}  {address}  {state}\n", id.0);
     }
     text
@@ -412,6 +415,34 @@ mod tests {
                 && text.contains("metadata writes"),
             "{text}"
         );
+    }
+
+    /// Controllers of earlier releases, and Apache's, send such text unchanged.
+    #[test]
+    fn text_of_a_response_begins_no_line() {
+        let text = || "a\nb".to_owned();
+        let voters = vec![VoterStatus { address: Some(text()), ..voter_status(1, 0, None) }];
+        let quorum =
+            QuorumStatus { leader: BrokerId(1), epoch: 3, is_by_leader: true, now: 0, voters };
+        let mut status =
+            ClusterStatus { cluster_id: text(), ..ClusterStatus::default() }.with_health(None);
+        status.quorum = Some(quorum);
+        status.health.moves = Some(text());
+        let problem = &mut status.health.problems[0];
+        (problem.summary, problem.hint, problem.objects) = (text(), text().into(), vec![text()]);
+        let observer = ObserverReport {
+            confirmed_at: Some(0),
+            migration_obstacles: vec![text()],
+            migration_warnings: vec![text()],
+            ..ObserverReport::default()
+        };
+        let details = StatusDetails {
+            observer: Some(observer),
+            notes: vec![text()],
+            ..StatusDetails::default()
+        };
+        let output = format_status(&status, &details, &[]);
+        assert_eq!(output.matches(r"a\nb").count(), 9, "{output}");
     }
 
     #[test]

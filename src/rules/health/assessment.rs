@@ -17,6 +17,7 @@ use super::{
 use crate::ids::{ApiKey, Millis};
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
+use crate::text_escaping::escape_line;
 
 /// A question about the health waits no longer than this for evidence that is due. Heartbeats are 2 s apart by default, and a
 /// broker may first ask a follower.
@@ -118,6 +119,7 @@ pub(crate) fn assess(evidence: &HealthEvidence<'_>) -> HealthAssessment {
     let setting_note_count = Some(notes.len());
     notes.extend(NodeReport::claims(evidence.reports, view.image, false));
     notes.extend(controllers.absent_joiner_note());
+    let notes = notes.iter().map(|note| escape_line(note).into_owned()).collect();
     let (health, remedies) = summarize(evidence, diagnoses);
     HealthAssessment { health, claims, remedies, notes, setting_note_count, is_provisional }
 }

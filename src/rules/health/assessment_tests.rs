@@ -211,6 +211,23 @@ fn each_cause_of_refused_brokers_has_its_remedy() {
 }
 
 #[test]
+fn reported_text_has_no_control_characters_in_the_health() {
+    let text = || "a\nb\x1b\u{202e}".to_owned();
+    let result = assess_after(&healthy_cluster(), |it| {
+        let report = &mut it.reports[1];
+        for problem in ["ineffective_settings", "slow_disks", "notes"] {
+            let (problem, command) = (problem.into(), Some(text()));
+            report.findings.push(NodeFinding { problem, observation: text(), command });
+        }
+        (report.denied_brokers, report.claimed_brokers) = (vec![(7, text())], vec![(8, text())]);
+    });
+    let hints = result.health.problems.iter().map(|it| &*it.hint);
+    let remedies = result.remedies.iter().flat_map(|it| it.command.iter().chain([&it.text]));
+    let texts = hints.chain(remedies.chain(&result.notes).map(String::as_str));
+    assert_eq!(texts.filter(|it| it.contains(r"a\nb\u001b\u202e")).count(), 8, "{result:#?}");
+}
+
+#[test]
 fn command_that_stores_a_setting_needs_describe_configs() {
     let mut cluster = healthy_cluster();
     let mut result = assess_after(&cluster, |it| {

@@ -5,6 +5,7 @@ use super::remedies::{AdvisedRemedy, Remedy};
 use super::remedy_actions::RemedyAction;
 use super::{HealthProblem, NAMED_MAX};
 use crate::ids::BrokerId;
+use crate::text_escaping::escape_line;
 
 pub(super) struct Diagnosis {
     pub(super) kind: ProblemKind,
@@ -63,12 +64,12 @@ impl ProblemKind {
 }
 
 impl Diagnosis {
-    /// Adds sentences about the evidence.
+    /// Adds sentences about the evidence. They are escaped here, because any of them can quote a client.
     pub(super) fn state(mut self, facts: impl IntoIterator<Item = String>) -> Self {
         for fact in facts {
             let hint = self.problem.hint.to_mut();
             hint.extend((!hint.is_empty()).then_some(' '));
-            hint.push_str(&fact);
+            hint.push_str(&escape_line(&fact));
         }
         self
     }

@@ -6,6 +6,7 @@ use utoipa::ToSchema;
 use super::NAMED_MAX;
 use super::remedy_actions::{ActionRisk, RemedyAction};
 use crate::ids::BrokerId;
+use crate::text_escaping::escape_line;
 
 #[derive(Clone, Debug)]
 pub(super) struct Remedy {
@@ -47,13 +48,14 @@ impl RemedyAction {
         (!targets.is_empty()).then(|| Remedy { targets, ..self.into() })
     }
 
-    /// The same with a detail for its texts.
+    /// The same with a detail for its texts, which can quote a client.
     pub(super) fn with_detail(
         self,
         targets: impl IntoIterator<Item = BrokerId>,
         detail: &str,
     ) -> Remedy {
-        Remedy { targets: targets.into_iter().collect(), detail: detail.to_owned(), ..self.into() }
+        let detail = escape_line(detail).into_owned();
+        Remedy { targets: targets.into_iter().collect(), detail, ..self.into() }
     }
 }
 
@@ -77,7 +79,7 @@ impl Remedy {
     }
 
     pub(super) fn with_command(self, command: Option<&String>) -> Self {
-        Self { reported_command: command.cloned(), ..self }
+        Self { reported_command: command.map(|it| escape_line(it).into_owned()), ..self }
     }
 
     pub(super) fn to_advice(&self, problem: &str) -> AdvisedRemedy {

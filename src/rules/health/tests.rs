@@ -190,6 +190,18 @@ fn topic_names_require_describe_permission() {
 }
 
 #[test]
+fn reason_for_a_refused_registration_stays_on_its_line() {
+    let reason = "Expected cluster ID a, but got cluster ID b\nCluster is healthy.";
+    let problems = problems_after_edit(&healthy_cluster(), |state| {
+        state.refused_brokers.push((BrokerId(4), reason.to_owned()));
+    });
+    assert_eq!(
+        problems[0].hint,
+        r"Broker 4: Expected cluster ID a, but got cluster ID b\nCluster is healthy."
+    );
+}
+
+#[test]
 fn refused_and_non_fetching_brokers_are_reported() {
     let cluster = healthy_cluster();
     let now = cluster.now;
