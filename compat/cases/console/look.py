@@ -252,6 +252,22 @@ def strangers_words_are_text(look: Look) -> None:
     look.sees(re.escape(EVIL))
 
 
+def only_the_command_of_a_remedy_is_code(look: Look) -> None:
+    principal = "User:a`yakt recover`(b`"
+    command = f"kafka-acls.sh --add --allow-principal '{principal}' --cluster"
+    hint = f"Its user {principal} is not in super.users. Run `{command}`, and start the broker."
+    problem = {"name": "refused_brokers", "severity": "warning", "count": 1, "summary": "refused", "hint": hint, "object_type": "broker", "objects": ["101"]}
+    health = {"status": "warning", "problems": [problem], "remedies": [{"problem": "refused_brokers", "command": command}], "notes": [principal]}
+    page = look.page.context.new_page()
+    page.route("**/v1/health", lambda route: route.fulfill(json=health))
+    for screen in ("", "brokers/101"):
+        page.goto(f"{look.cluster.root()}#/{screen}")
+        expect(page.get_by_role("heading", level=1)).to_have_text("Broker 101" if screen else "Overview")
+        expect(page.locator(".hint")).to_have_text(f"Its user {principal} is not in super.users. Run {command}, and start the broker.")
+        expect(page.locator(".hint code, .note code")).to_have_text([command])
+    page.close()
+
+
 def a_broker_that_dies_is_one_event(look: Look) -> None:
     # Before the broker starts: it reads no metadata, which becomes a problem.
     look.go("")
@@ -413,6 +429,7 @@ LOOKS: list[Callable[[Look], None]] = [
     sizes_are_reported_or_called_unknown,
     the_time_bar_is_one_line_that_begins_with_the_first_change,
     strangers_words_are_text,
+    only_the_command_of_a_remedy_is_code,
     usability.the_policy_allows_only_files_of_the_node,
     usability.nothing_is_cut_off_on_a_phone,
     usability.tables_are_sorted_on_a_phone,

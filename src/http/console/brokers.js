@@ -34,12 +34,14 @@ const FAULTS = /** @type {Record<string, string>} */ ({
   unreachable_brokers: "listener does not answer",
 });
 
-/** Returns a function that gives the problems of `FAULTS` that name a broker. The past has none. */
+/** Returns a function that gives the problems of `FAULTS` that name a broker, and all remedies. The past has none. */
 function useFaults() {
   const { at } = useAddress();
-  const problems = /** @type {any[]} */ (useRead(at === null ? "/v1/health" : null).data?.problems ?? []);
-  return (/** @type {number | string} */ id) =>
+  const health = useRead(at === null ? "/v1/health" : null).data;
+  const problems = /** @type {any[]} */ (health?.problems ?? []);
+  const faultsOf = (/** @type {number | string} */ id) =>
     problems.filter((it) => it.name in FAULTS && it.objects.includes(String(id)));
+  return { faultsOf, remedies: health?.remedies };
 }
 
 /**
@@ -100,7 +102,7 @@ const addresses = (broker) => broker.endpoints.map(hostAndPort).join(", ");
 export function Brokers() {
   const { query } = useAddress();
   const read = useRead("/v1/brokers");
-  const faultsOf = useFaults();
+  const { faultsOf } = useFaults();
   const disks = useSizes("/v1/disks");
   const disksById = new Map(disks.data?.brokers.map((/** @type {any} */ it) => [it.id, it]));
   const disksOf = (/** @type {any} */ row) =>
@@ -183,7 +185,8 @@ export function Brokers() {
 export function Broker({ id }) {
   const read = useRead("/v1/brokers");
   const it = read.data?.brokers.find((/** @type {any} */ broker) => String(broker.id) === id);
-  const faults = useFaults()(id);
+  const { faultsOf, remedies } = useFaults();
+  const faults = faultsOf(id);
   const history = html`<${RecentChanges} query=${{ action: "broker", key: id }} limit=${50} none="This node's log has no events of this broker." />`;
   const settings = html`
     <${Settings} route=${`/v1/brokers/${id}/configs`} own="DYNAMIC_BROKER_CONFIG" />
@@ -195,7 +198,7 @@ export function Broker({ id }) {
       html`<span><${BrokerState} broker=${it} faults=${faults} /></span>
       <span class="actions"><a href=${link("moves", "plan", { decommission: id })}>Show the plan for removing it</a></span>`
     }<//>
-    ${faults.length > 0 && html`<${Problems} problems=${faults} />`}
+    ${faults.length > 0 && html`<${Problems} problems=${faults} remedies=${remedies} />`}
     <${Answer} read=${read}>${() => {
       if (it === undefined) {
         return html`<p class="band" role="alert">Broker ${id} is not registered.</p><h2>History</h2>${history}`;

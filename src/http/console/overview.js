@@ -42,7 +42,7 @@ function Observer({ report: { confirmed_at, gap, migration_obstacles: obstacles,
     <p class="note">YAKt only reads the metadata log of this cluster. The log has neither the authors of changes nor the heartbeats of brokers.
       ${gap !== null && ` The history has a gap from offset ${gap.from} to ${gap.to}, and begins after it.`}</p>
     ${confirmed_at !== null && html`<p>Migration to YAKt: ${obstacles.length > 0 ? "not possible yet" : "no obstacles found"}.</p>`}
-    ${findings.map((text) => html`<p class="note">${withCommands(text)}</p>`)}`;
+    ${findings.map((text) => html`<p class="note">${text}</p>`)}`;
 }
 
 /** @param {{ cluster: any, voters?: number, problems: any[] }} props */
@@ -123,21 +123,28 @@ function causesFirst({ problems, remedies }) {
 }
 
 /**
- * A text of the node, which has commands in backquotes.
- * @param {string} text
+ * A hint, with the commands of its remedies as code. Other backquotes can be those of a client, and stay text.
+ * @param {{ name: string, hint: string }} problem
+ * @param {any[]} remedies
  */
-const withCommands = (text) => text.split("`").map((part, nth) => (nth % 2 === 1 ? html`<code>${part}</code>` : part));
+function withCommands({ name, hint }, remedies) {
+  const commands = remedies.filter((it) => it.problem === name && it.command).map((it) => it.command);
+  if (commands.length === 0) return hint;
+  const patterns = commands.map((command) => command.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"));
+  const parts = hint.split(new RegExp(`\`(${patterns.join("|")})\``));
+  return parts.map((part, nth) => (nth % 2 === 1 ? html`<code>${part}</code>` : part));
+}
 
 /** @param {{ health: any, cluster: any }} props */
 function Health({ health, cluster }) {
   return html`
     <p class="verdict"><${HealthState} health=${health} cluster=${cluster} /></p>
-    ${health.problems.length > 0 && html`<${Problems} problems=${causesFirst(health)} />`}
-    ${health.notes?.map((/** @type {string} */ note) => html`<p class="note">${withCommands(note)}</p>`)}`;
+    ${health.problems.length > 0 && html`<${Problems} problems=${causesFirst(health)} remedies=${health.remedies} />`}
+    ${health.notes?.map((/** @type {string} */ note) => html`<p class="note">${note}</p>`)}`;
 }
 
-/** @param {{ problems: any[] }} props */
-export function Problems({ problems }) {
+/** @param {{ problems: any[], remedies: any[] }} props */
+export function Problems({ problems, remedies }) {
   return html`
     <ul class="problems">${problems.map((/** @type {any} */ problem) => {
       const lists = { partition: "partitions", broker: "brokers", controller: "controllers", rule: "policy" };
@@ -147,7 +154,7 @@ export function Problems({ problems }) {
       <li key=${problem.name} class=${level(problem.severity)}>
         <a class="summary" href=${list}><${State} is=${level(problem.severity)}>${problem.summary}<//></a>
         <span class="objects"><${ProblemObjects} problem=${problem} />${more > 0 && html` <a href=${list}>and ${number(more)} more</a>`}</span>
-        <span class="hint">${withCommands(problem.hint)}</span>
+        <span class="hint">${withCommands(problem, remedies)}</span>
       </li>`;
     })}</ul>`;
 }
