@@ -107,10 +107,16 @@ pub(super) fn bootstrap_servers(started_node: &StartedNode<'_>) -> String {
     let is_joining =
         configured_addresses.is_empty() && known_addresses.is_empty() && !bootstrap.is_empty();
     let lists = [&known_addresses, &bootstrap, &configured_addresses];
-    match lists.into_iter().find(|list| list.len() > 1).or_else(|| is_joining.then_some(&bootstrap))
-    {
-        Some(list) => list.join(","),
-        None => bootstrap_server(started_node),
+    let list = lists.into_iter().find(|list| list.len() > 1);
+    if let Some(list) = list.or_else(|| is_joining.then_some(&bootstrap)) {
+        return list.join(",");
+    }
+    // A listener on all interfaces does not say how other hosts reach it, but the address of the quorum does.
+    let endpoint = settings.controller_endpoint();
+    let needs_host = endpoint.is_wildcard() && endpoint.port != 0;
+    match configured_addresses.first().or(bootstrap.first()) {
+        Some(address) if needs_host => address.clone(),
+        _ => bootstrap_server(started_node),
     }
 }
 
@@ -157,6 +163,25 @@ mod tests {
         };
         let voters = [(1, "c1"), (2, "c2")].map(voter);
         assert_eq!(server_list(&joining_settings, &voters), "c1:9093,c2:9093");
+    }
+
+    #[test]
+    fn single_controller_without_a_host_in_its_listener_has_the_address_in_its_file() {
+        let server_with = |host: &str, port, settings: &Settings| {
+            let endpoint = Endpoint { name: "CONTROLLER".into(), host: host.into(), port };
+            let settings = &Settings { listeners: vec![endpoint], ..settings.clone() };
+            let kafka = ["0.0.0.0:77".parse().unwrap()];
+            bootstrap_servers(&StartedNode { settings, kafka: &kafka, http: &[], voters: &[] })
+        };
+        let settings = Settings {
+            controller_quorum_voters: vec![(BrokerId(3000), "h1".to_owned(), 9093)],
+            ..Settings::default()
+        };
+        assert_eq!(server_with("", 9093, &settings), "h1:9093");
+        assert_eq!(server_with("0.0.0.0", 9093, &settings), "h1:9093");
+        assert_eq!(server_with("10.0.0.1", 9093, &settings), "10.0.0.1:9093");
+        assert_eq!(server_with("", 0, &settings), "0.0.0.0:77");
+        assert_eq!(server_with("", 9093, &Settings::default()), "localhost:9093");
     }
 
     fn test_banner(settings: &Settings, http: &str, broker: Option<&LocalBroker>) -> String {
