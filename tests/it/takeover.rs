@@ -217,7 +217,7 @@ fn migration_inside_the_old_directories_has_one_leader() {
     // All are started too early, and begin no empty cluster.
     let [first, second, third] = ids.map(start);
     for node in [&first, &second, &third] {
-        node.wait_for_log("holds Apache Kafka's metadata log of cluster c");
+        node.wait_for_response_text("/v1/health", "holds Apache Kafka's metadata log of cluster c");
         assert!(node.get_json("/v1/quorum")["leader"].is_null());
     }
     let findings = String::from_utf8(run("doctor 3000.properties").stdout).unwrap();

@@ -91,14 +91,14 @@ impl MembershipChanges {
         directory_id: Uuid,
     ) -> Result<MembershipChangeLock, Refusal> {
         /// Withdraws the request also if its future is dropped.
-        struct Request<'a>(&'a MembershipChanges);
-        impl Drop for Request<'_> {
+        struct PendingRemoval<'a>(&'a MembershipChanges);
+        impl Drop for PendingRemoval<'_> {
             fn drop(&mut self) {
                 self.0.requested_removal.send_replace(None);
             }
         }
         self.requested_removal.send_replace(Some((id, directory_id)));
-        let _request = Request(self);
+        let _removal = PendingRemoval(self);
         self.begin_change().await
     }
 
