@@ -13,7 +13,6 @@ use super::cluster::{Cluster, HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS};
 use super::election_checks::{ElectionCounts, LossPattern};
 use super::partition_log::{LogRecord, common_prefix_length};
 use super::replication::{PartitionKey, partition_key};
-use super::topics::TopicSpec;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Invariant {
@@ -187,6 +186,9 @@ impl Cluster {
         if matches!(record, Record::RegisterBroker(_) | Record::UnregisterBroker(_)) {
             self.oracle.follow_registration();
         }
+        if matches!(record, Record::BrokerRegistrationChange(change) if change.fenced < 0) {
+            self.oracle.follow_unfencing();
+        }
         let (topic_id, index) = match record {
             Record::Partition(partition) => (partition.topic_id, partition.partition_id),
             Record::PartitionChange(change) => (change.topic_id, change.partition_id),
@@ -205,7 +207,7 @@ impl Cluster {
                 || (!old_partition.isr().iter().all(is_in_doubt)
                     && !old_partition.recovering()
                     && self.can_query);
-            let allows_unclean = TopicSpec::of(partition).is_unclean
+            let allows_unclean = self.allows_unclean(partition)
                 || self.requested_elections.active_request().is_some();
             if (old_partition.leader().is_some() || has_complete_replica) && !allows_unclean {
                 self.check_election(old_partition, partition);

@@ -30,6 +30,7 @@ use super::outages::OfflinePartitions;
 use super::replication::partition_key;
 use super::requested_elections::RequestedElections;
 use super::schedule::{FOR_EVER_MS, Schedule};
+use super::unclean_setting::CHECK_INTERVAL_MS;
 use super::wait_checks::STOPPED_REPLICA_WAIT_MS;
 
 pub(super) const BROKERS: usize = 4;
@@ -146,6 +147,7 @@ impl Cluster {
             node_id: CONTROLLER_ID,
             broker_session_timeout_ms: SESSION_TIMEOUT_MS,
             metadata_max_idle_interval_ms: 0,
+            unclean_leader_election_interval_ms: CHECK_INTERVAL_MS,
             ..Settings::default()
         };
         let setting = match variant {
@@ -232,6 +234,7 @@ impl Cluster {
         self.operator.discard_plan();
         self.requested_elections = RequestedElections::default();
         self.oracle.forget_requested_elections();
+        self.oracle.forget_periodic_checks();
     }
 
     /// Handles everything that is due up to this time.
@@ -254,6 +257,7 @@ impl Cluster {
             if self.controller.is_none() && self.elected_at_ms <= self.now_ms {
                 self.elect_controller(Vec::new());
             }
+            self.run_periodic_unclean_check();
             (0..BROKERS).for_each(|broker| self.run_broker(broker));
             self.probe_listeners();
             self.fetch_metadata();

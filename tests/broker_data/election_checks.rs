@@ -13,7 +13,7 @@ use super::oracle::{KafkaLeader, Outage};
 use super::partition_log::{LogRecord, PartitionLog, common_prefix_length};
 use super::replication::{PartitionKey, partition_key};
 use super::requested_elections::ElectionRequest;
-use super::topics::TopicSpec;
+use super::unclean_setting::SettingState;
 
 /// How often YAKt's elections differ from Kafka's.
 #[derive(Clone, Copy, Debug, Default)]
@@ -76,14 +76,15 @@ impl Cluster {
     ) {
         let leader = elected.leader().expect("the record elects a leader");
         let request = self.requested_elections.active_request();
-        let allows_unclean = request.is_some() || TopicSpec::of(elected).is_unclean;
+        let is_configured = self.allows_unclean(elected) && outage.setting != SettingState::Unread;
+        let allows_unclean = request.is_some() || is_configured;
         let current_choice = kafka_choice(image, partition, allows_unclean);
         let kafka_leader = (outage.kafka_leader)
             .filter(|it| is_acceptable(image, partition, it.choice.broker))
             .or_else(|| current_choice.map(|choice| KafkaLeader::new(choice, self.now_ms)));
         let choice = kafka_leader.map(|it| it.choice);
         // A request that waits for answers is decided again, with the replicas that run by then.
-        let current_choice = if request.is_some() && !TopicSpec::of(elected).is_unclean {
+        let current_choice = if request.is_some() && !is_configured {
             current_choice
         } else {
             choice
@@ -244,13 +245,15 @@ impl Cluster {
     }
 
     /// The acknowledged records of Kafka's choice that the new leader lacks. Those that were deleted by hand from the start of its
-    /// log do not count if that choice has failed again, or is a last leader that may have lost power.
+    /// log do not count if that choice has failed again, is a last leader that may have lost power, or can lead only uncleanly.
     fn lost_records(&self, election: &Election<'_>, choice: BrokerId) -> Vec<LogRecord> {
         let Election { image, partition, outage, .. } = *election;
         let [mut log, kafka_log] =
             [election.leader, choice].map(|id| self.log_of(id, election.key()));
         let is_last_leader = partition.isr == [choice] || partition.last_known_elr == [choice];
+        let is_stale = !is_last_leader && !partition.elr.contains(&choice);
         if !is_acceptable(image, partition, choice)
+            || is_stale && !kafka_log.continues(&log)
             || is_last_leader
                 && !partition.elr.contains(&choice)
                 && !self.has_seen_host(outage, choice)
@@ -315,7 +318,10 @@ impl Cluster {
             let (copy, log) = (reported_log(**id), &reported_leader_log);
             let is_newer = copy.records.last().map(|it| it.epoch)
                 > log.latest_epoch().max(log.records.last().map(|it| it.epoch));
-            // A later start is certain to be accepted only if both brokers have lost power at once.
+            // A later start is certain to be accepted only in place of a stale replica, or if both
+            // brokers have lost power at once.
+            let Partition { isr, elr, last_known_elr, .. } = election.partition;
+            let is_stale = [isr, elr, last_known_elr].iter().all(|ids| !ids.contains(&choice));
             let is_power_loss = election.kafka_leader.is_some_and(|it| it.is_last_leader())
                 && election.outage.out_of_sync_ms[id.0 as usize] == Some(0)
                 && !self.has_new_directory(choice, key)
@@ -323,6 +329,7 @@ impl Cluster {
             let is_provable = self.answers_queries(election.partition, choice)
                 && (copy.start_offset == kafka_log.start_offset
                     || kafka_log.is_empty()
+                    || is_stale && election.allows_unclean
                     || is_power_loss)
                 && can_be_proved_better(&copy, &kafka_log)
                 && (can_be_proved_better(&copy, log)

@@ -2,7 +2,8 @@
 //!
 //! Each schedule draws its own weights for the kinds of faults, so that some have many faults of few kinds. Half of
 //! them begin with a fault that makes a replica fall behind, and the failure of a leader often hits its successor too. In
-//! the schedules with odd numbers, brokers also have crash loops, and operators change their files.
+//! the schedules with odd numbers, brokers also have crash loops, and operators change their files. In every fifth
+//! schedule, the brokers fail one after the other, and an operator switches unclean elections on.
 
 use std::collections::BTreeSet;
 
@@ -40,6 +41,8 @@ const SUCCESSOR_GAP_MS: usize = 8_000;
 /// The longest retention time and the longest delay of the operator, in the schedules that have one.
 const RETENTION_MS_MAX: usize = 8_000;
 const OPERATOR_DELAY_MS_MAX: usize = 8_000;
+/// The longest time from the failure of the last broker until unclean elections are switched on.
+const SETTING_DELAY_MS_MAX: usize = 60_000;
 
 /// The kinds of faults, each with its highest weight. A schedule has a third of them.
 const KINDS: [(&[Fault], usize); 12] = [
@@ -82,6 +85,26 @@ impl Schedule {
         }
         self.directory_count = self.directory_count.max(1 + random.below(2));
         self.can_query = random.below(3) != 0;
+    }
+
+    /// Adds a failure of each broker with replicas, and unclean elections that are switched on
+    /// after the last one. About half of the other faults are left out.
+    fn switch_unclean_elections_on(&mut self) {
+        let random = RandomSource::seeded(self.seed.rotate_left(32));
+        let mut at_ms = self.events[0].at_ms;
+        self.events.retain(|_| random.below(2) == 0);
+        let mut brokers = Vec::from_iter(0..BROKERS_WITH_REPLICAS);
+        while !brokers.is_empty() {
+            let broker = brokers.remove(random.below(brokers.len()));
+            let fault = pick(&random, &[Fault::Crash, Fault::PowerLoss, Fault::NetworkLoss]);
+            let duration_ms =
+                if brokers.is_empty() { LONG_DURATIONS_MS[0] } else { pick(&random, &DURATIONS_MS[2..]) };
+            at_ms += random.below(SUCCESSOR_GAP_MS) as i64;
+            self.events.push(fault_event((at_ms, fault, broker, Target::Broker, duration_ms)));
+        }
+        at_ms += random.below(SETTING_DELAY_MS_MAX) as i64;
+        self.events.push(fault_event((at_ms, Fault::UncleanSetting, 0, Target::Broker, 0)));
+        self.events.sort_by_key(|event| event.at_ms);
     }
 
     /// The random schedule with this number.
@@ -160,6 +183,9 @@ fn random_elections_are_never_worse_than_kafkas() {
         let mut schedule = Schedule::for_elections(number);
         if number % 2 == 1 {
             schedule.change_files();
+        }
+        if number % 5 == 3 {
+            schedule.switch_unclean_elections_on();
         }
         let cluster = Cluster::run(&schedule, Variant::Product);
         counts.add(cluster.checks.election_counts);

@@ -77,6 +77,7 @@ impl Cluster {
             Fault::Retention => self.expire_records(),
             Fault::DeleteRecords => self.delete_records(),
             Fault::UncleanElection => self.request_unclean_elections(),
+            Fault::UncleanSetting => self.switch_unclean_elections_on(),
             Fault::ElectCommand => self.begin_elect_command(None),
             Fault::ElectCommandWithBroker => {
                 self.begin_elect_command(Some(BrokerId(broker as i32)))

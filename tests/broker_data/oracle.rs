@@ -11,6 +11,7 @@ use super::kafka_election::{KafkaChoice, KafkaRule, KafkaState, is_acceptable, k
 use super::partition_log::PartitionLog;
 use super::replication::{PartitionKey, partition_key};
 use super::topics::TopicSpec;
+use super::unclean_setting::SettingState;
 
 #[derive(Default)]
 pub(super) struct Oracle {
@@ -20,6 +21,8 @@ pub(super) struct Oracle {
     isr_exits_ms: BTreeMap<(PartitionKey, BrokerId), i64>,
     /// The broker that the current request removes from ELRs, by an unclean registration or by unregistering it.
     pub(super) broker_leaving_elr: Option<BrokerId>,
+    /// Whether an operator has allowed unclean elections for all topics.
+    pub(super) is_unclean_switched_on: bool,
 }
 
 /// The time from the loss of a leader to the next election.
@@ -39,6 +42,9 @@ pub(super) struct Outage {
     pub(super) moved_leader: Option<BrokerId>,
     /// When Kafka would first have elected the last leader. Its later failures do not begin the wait for a replica again.
     pub(super) first_choice_at_ms: Option<i64>,
+    /// Whether unclean elections were switched on during this outage.
+    pub(super) has_changed_setting: bool,
+    pub(super) setting: SettingState,
 }
 
 /// The leader that the partition would have in Kafka. It stays as long as it is acceptable.
@@ -92,7 +98,11 @@ impl Cluster {
             return;
         }
         let outage = self.oracle.outages.remove(&key);
-        let outage = outage.unwrap_or_else(|| self.begin_outage(image_before, &old_partition));
+        let mut outage = outage.unwrap_or_else(|| self.begin_outage(image_before, &old_partition));
+        let is_member = |id| old_view.is_in_sync(id) || old_view.elr().contains(&id);
+        if self.oracle.broker_leaving_elr.is_some_and(is_member) {
+            outage.setting = SettingState::Read;
+        }
         if new_view.leader().is_none() {
             self.oracle.outages.insert(key, outage);
         } else {
@@ -108,6 +118,8 @@ impl Cluster {
             let Some(view) = image.partition(key.0, key.1) else { return false };
             let state = self.oracle.kafka_states.entry(*key).or_default();
             let partition = state.partition(view);
+            let is_unclean = TopicSpec::of(view).is_unclean
+                || self.oracle.is_unclean_switched_on && outage.setting != SettingState::Unread;
             let elect = |allows_unclean, is_requested| {
                 let choice = kafka_choice(image, &partition, allows_unclean)?;
                 Some(KafkaLeader { choice, since_ms, is_requested })
@@ -120,12 +132,12 @@ impl Cluster {
                     image.broker(**id).map(|it| it.stamp.offset.max(outage.first_offset))
                 })?;
                 let choice = KafkaChoice { broker, rule: KafkaRule::Unclean };
-                TopicSpec::of(view).is_unclean.then(|| KafkaLeader::new(choice, since_ms))
+                is_unclean.then(|| KafkaLeader::new(choice, since_ms))
             };
             outage.kafka_leader = (outage.kafka_leader)
                 .filter(|leader| is_acceptable(image, &partition, leader.choice.broker))
                 .or_else(|| outage.kafka_leader.and_then(|_| successor()))
-                .or_else(|| elect(TopicSpec::of(view).is_unclean, false))
+                .or_else(|| elect(is_unclean, false))
                 .or_else(|| elect(is_requested, true));
             if let Some(choice) =
                 outage.kafka_leader.filter(|it| !it.is_requested).map(|it| it.choice)
@@ -207,6 +219,8 @@ impl Cluster {
             kafka_leader: None,
             moved_leader: None,
             first_choice_at_ms: None,
+            has_changed_setting: false,
+            setting: SettingState::Read,
         }
     }
 }

@@ -75,6 +75,8 @@ pub(super) enum Fault {
     DeleteRecords,
     /// An unclean ElectLeaders for all partitions.
     UncleanElection,
+    /// `unclean.leader.election.enable` is switched on for all topics.
+    UncleanSetting,
     /// `yakt elect --yes`.
     ElectCommand,
     /// The same with `--broker`.

@@ -23,6 +23,7 @@
 //! | `log_queries` | the answers of brokers about their logs |
 //! | `operator` | a decommission, and the deletion and restore of a topic |
 //! | `requested_elections` | unclean ElectLeaders, and `yakt elect` |
+//! | `unclean_setting` | unclean elections that are switched on during an outage |
 //! | `maintenance` | demotions, restarts after `--if-can-stop`, and their invariants |
 //! | `replication_factor` | a higher or lower replication factor among the faults |
 //! | `checks` | the invariants, and the causes for which Kafka loses records too |
@@ -58,6 +59,7 @@ mod requested_elections;
 pub(crate) mod requests;
 mod schedule;
 mod topics;
+mod unclean_setting;
 mod wait_checks;
 
 use std::collections::BTreeMap;

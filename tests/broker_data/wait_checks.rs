@@ -15,7 +15,6 @@ use super::election_checks::Election;
 use super::kafka_election::{KafkaRule, is_acceptable};
 use super::oracle::{KafkaLeader, Outage};
 use super::replication::PartitionKey;
-use super::topics::TopicSpec;
 
 const RUNNING_REPLICA_WAIT_MS: i64 = 30_000;
 pub(super) const STOPPED_REPLICA_WAIT_MS: i64 = 300_000;
@@ -78,7 +77,7 @@ impl Cluster {
         };
         let is_unknown_choice = |id: &BrokerId| {
             let is_eligible = self.oracle.kafka_states[&key].elr.contains(id);
-            (is_eligible || TopicSpec::of(view).is_unclean) && may_be_new(id) && is_silent(id)
+            (is_eligible || self.allows_unclean(view)) && may_be_new(id) && is_silent(id)
         };
         if may_be_new(&choice) && replicas.iter().any(is_silent)
             || replicas.iter().any(is_unknown_choice)
@@ -96,10 +95,12 @@ impl Cluster {
                 && outage.out_of_sync_ms[id.0 as usize].is_some_and(|ms| ms <= window_ms)
         };
         let mut sightings = self.crash_sightings(outage, choice);
-        let is_moved_elr = leader.choice.rule == KafkaRule::Elr && !TopicSpec::of(view).is_unclean;
+        // A wait that has begun before unclean elections were switched on may end later.
+        let was_unclean = self.allows_unclean(view) && !outage.has_changed_setting;
+        let is_moved_elr = leader.choice.rule == KafkaRule::Elr && !was_unclean;
         let may_wait = is_moved_elr
             || leader.is_last_leader()
-                && !TopicSpec::of(view).is_unclean
+                && !was_unclean
                 && sightings.any(|seen_at_ms| seen_at_ms.is_none_or(|ms| ms < self.elected_at_ms))
                 && others().any(can_save_records);
         Some(if may_wait { STOPPED_REPLICA_WAIT_MS } else { RUNNING_REPLICA_WAIT_MS })
