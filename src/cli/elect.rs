@@ -91,22 +91,31 @@ fn format_report(report: &ElectReport, lists_all: bool) -> String {
 fn format_partition(election: &PartitionElection, is_elected: bool) -> String {
     let PartitionElection { topic, partition, candidates, waits_for, leader, text, .. } = election;
     let brokers: Vec<_> = waits_for.iter().copied().map(BrokerId).collect();
-    let wait_text = match &*brokers {
-        [] => "has no leader".to_owned(),
-        brokers => format!("waits for {}", nodes_text("broker", brokers)),
+    // If only answers are missing, the name of a broker would read as advice to elect it.
+    let is_any_down = candidates.iter().any(|it| !it.is_running && waits_for.contains(&it.broker));
+    let wait_text = match is_any_down {
+        true => format!("waits for {}", nodes_text("broker", &brokers)),
+        false => "has no leader".to_owned(),
     };
     let heading = match leader {
         Some(id) if is_elected => format!("{topic}-{partition} is now led by broker {id}."),
         Some(id) => format!("{topic}-{partition} {wait_text}. Broker {id} would be elected."),
         None => format!("{topic}-{partition} {wait_text}, and stays offline."),
     };
-    let header = ["Broker", "State", "End offset", "Epoch", "Left the ISR", "Note"];
+    let header = ["Broker", "State", "Start offset", "End offset", "Epoch", "Left the ISR", "Note"];
     let table = format_table(header, candidates.iter().map(candidate_row));
-    let lines = table.into_iter().chain([format!("{text}.")]);
+    let next_step = match &candidates[..] {
+        [only] if !only.is_running => Some(format!(
+            "Start broker {}. If its disk is lost, so are the records: give it an empty disk, or delete the topic.",
+            only.broker
+        )),
+        _ => None,
+    };
+    let lines = table.into_iter().chain([format!("{text}.")]).chain(next_step);
     lines.fold(heading, |text, line| text + "\n  " + &line)
 }
 
-fn candidate_row(candidate: &ElectionCandidate) -> [String; 6] {
+fn candidate_row(candidate: &ElectionCandidate) -> [String; 7] {
     let cell = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let notes = [
         candidate.is_last_leader.then_some("last leader"),
@@ -117,6 +126,7 @@ fn candidate_row(candidate: &ElectionCandidate) -> [String; 6] {
     [
         candidate.broker.to_string(),
         if candidate.is_running { "running" } else { "down" }.to_owned(),
+        cell(candidate.start_offset.map(|offset| offset.to_string())),
         cell(candidate.end_offset.map(|offset| offset.to_string())),
         cell(candidate.last_epoch.map(|epoch| epoch.to_string())),
         cell(candidate.left_isr_ms.map(utc)),

@@ -7,7 +7,9 @@ use super::configs::{ConfigLayers, overrides};
 use super::maintenance::demotions::Demotions;
 use super::maintenance::{broker_reliability, protected_replicas};
 use super::offline_partitions::{Candidates, ElectionOutcome, UncleanElection};
-use super::partition_change::{AddedRules, Election, ElectionContext, PartitionChange};
+use super::partition_change::{
+    AddedRules, ChosenLeader, Election, ElectionContext, PartitionChange,
+};
 use super::placement::directory_of;
 use super::{DecisionContext, reassignment};
 use crate::features;
@@ -129,10 +131,14 @@ impl<'a> LeaderEligibility<'a> {
         };
         let choose_leader = |target: &Partition, kafkas_choice| {
             if let Some(broker) = self.chosen_broker {
-                return self.is_running(broker, target).then_some(broker);
+                let chosen = ChosenLeader { broker, is_intact: false };
+                return self.is_running(broker, target).then_some(chosen);
             }
-            match Candidates::of(self.ctx, self, target).elect(kafkas_choice, unclean) {
-                ElectionOutcome::Leader(broker) => return Some(broker),
+            let candidates = Candidates::of(self.ctx, self, target);
+            match candidates.elect(kafkas_choice, unclean) {
+                ElectionOutcome::Leader(broker) => {
+                    return Some(ChosenLeader { broker, is_intact: candidates.is_intact(broker) });
+                }
                 ElectionOutcome::LimitedWait(wait) => {
                     let shortest_ms = self.remaining_wait_ms.get().unwrap_or(i64::MAX);
                     self.remaining_wait_ms.set(Some(shortest_ms.min(wait.remaining_ms)));

@@ -62,6 +62,8 @@ pub struct LeaderSoftState {
     pub(crate) policy_cache: PolicyCache,
     /// What brokers have answered about offline partitions; `None` if this node does not ask them.
     pub(crate) replica_logs: Option<std::sync::Arc<super::replica_logs::ReplicaLogs>>,
+    /// When Kafka would have read a changed `unclean.leader.election.enable`.
+    pub(crate) unclean_checks: super::offline_partitions::unclean_setting::UncleanChecks,
     /// What the brokers have reported of their files, while a topic is protected.
     pub(crate) broker_files: std::sync::Arc<super::configs::broker_values::ReportedFiles>,
 }

@@ -17,6 +17,7 @@
 mod candidates;
 pub(crate) mod election_plan;
 mod possible_loss;
+pub(crate) mod unclean_setting;
 mod waits;
 
 use std::cmp::Reverse;
@@ -25,12 +26,13 @@ use kafka_protocol::error::ResponseError;
 
 use self::candidates::Candidate;
 pub(super) use self::candidates::Candidates;
+use self::unclean_setting::UncleanSince;
 use self::waits::LimitedWait;
 use super::leader_eligibility::is_online;
 use super::replica_logs::ReplicaLog;
 use super::replica_logs::isr_history::LastSync;
 use super::{DecisionContext, ReadContext};
-use crate::ids::{BrokerId, Uuid, directory};
+use crate::ids::{BrokerId, Offset, Uuid, directory};
 use crate::image::{Partition, PartitionView};
 use crate::refusal::Refusal;
 
@@ -62,15 +64,7 @@ impl Candidates<'_> {
         kafkas_choice: Option<BrokerId>,
         unclean: UncleanElection,
     ) -> ElectionOutcome {
-        // Kafka would have elected the first of these that has run, whatever has happened during the wait.
-        let is_open = self.allows_unclean && unclean != UncleanElection::Forbidden;
-        let choices = self.iter().filter(|it| match it.is_running {
-            true => it.is_eligible || is_open || Some(it.broker) == kafkas_choice,
-            false => it.is_eligible && !it.is_complete && it.log.is_some(),
-        });
-        let Some(choice) =
-            choices.min_by_key(|it| (!it.is_running, self.runs_since(it), !it.is_eligible))
-        else {
+        let Some(choice) = self.first_choice(kafkas_choice, unclean) else {
             return self.elect_without_kafkas_choice();
         };
         if let Some(wait) = self.limited_wait(choice, unclean) {
@@ -87,6 +81,56 @@ impl Candidates<'_> {
         } else {
             ElectionOutcome::UnlimitedWait(awaited)
         }
+    }
+
+    /// Whether the election of this replica is known to lose nothing, as after `kill -9` of all
+    /// brokers. A surviving host is not enough, because it can lose power or files afterwards. So
+    /// every other replica must confirm that it has no newer record.
+    pub(super) fn is_intact(&self, broker: BrokerId) -> bool {
+        self.find(broker).is_some_and(|leader| {
+            self.has_kept_host_and_directory(leader)
+                && self.iter().all(|other| leader.contains(other))
+        })
+    }
+
+    /// Kafka's choice: the first replica that Kafka would have elected, whatever has happened while
+    /// YAKt waited. Kafka would elect `current_choice` if the partition lost its leader now.
+    fn first_choice(
+        &self,
+        current_choice: Option<BrokerId>,
+        unclean: UncleanElection,
+    ) -> Option<&Candidate<'_>> {
+        let unclean_since = self.unclean_since.filter(|_| unclean != UncleanElection::Forbidden);
+        let electable = self.iter().filter(|replica| {
+            if replica.is_running {
+                replica.is_eligible
+                    || unclean_since.is_some()
+                    || Some(replica.broker) == current_choice
+            } else {
+                // Its answer shows that it has run during the outage, and has failed again.
+                replica.is_eligible && !replica.is_complete && replica.log.is_some()
+            }
+        });
+        // Among replicas that became electable together, the first of the assignment wins.
+        electable.min_by_key(|replica| {
+            let since = self.electable_since(replica, unclean_since);
+            (!replica.is_running, since, !replica.is_eligible)
+        })
+    }
+
+    /// The offset from which Kafka could elect this replica. The highest one stands for now.
+    fn electable_since(
+        &self,
+        replica: &Candidate<'_>,
+        unclean_since: Option<UncleanSince>,
+    ) -> Offset {
+        let allowed_since = match unclean_since {
+            _ if replica.is_eligible => Offset::MIN,
+            None | Some(UncleanSince::LeaderLoss) => Offset::MIN,
+            Some(UncleanSince::Check(check)) => check.offset,
+            Some(UncleanSince::NextCheck) => Offset::MAX,
+        };
+        self.runs_since(replica).max(allowed_since)
     }
 
     /// Kafka waits for an eligible replica, and so does YAKt. If there is none, Kafka waits for an operator and all logs
@@ -119,7 +163,14 @@ impl Candidates<'_> {
             true => end > choice_end || (end == choice_end && !choice.is_running),
             false => candidate.supersedes(choice),
         };
-        candidate.is_running && has_more && self.has_acceptable_start(candidate, choice)
+        // A stale replica that was down has missed the retention that the others have applied. Its
+        // oldest records are given up for newer ones, even if they were in fact deleted by hand.
+        let is_choice_stale = !choice.is_eligible && !choice.is_last_leader;
+        let begins_later = (candidate.log.zip(choice.log))
+            .is_some_and(|(log, choice_log)| log.has_records() && log.lacks_start_of(choice_log));
+        let is_start_accepted =
+            (is_choice_stale && begins_later) || self.has_acceptable_start(candidate, choice);
+        candidate.is_running && has_more && is_start_accepted
     }
 
     /// Whether this log can take the place of the other one, judged by where they begin. Each broker applies retention on its
@@ -159,7 +210,8 @@ impl Candidates<'_> {
             choice.log.is_none() || self.iter().all(|it| it.is_silent() || it.may_be_new())
         };
         let is_unproven = candidate.broker != choice.broker && !best.has_records_of(candidate);
-        let is_deferred = is_deferred(self.partition, candidate.broker, self.allows_unclean);
+        let is_deferred =
+            is_deferred(self.partition, candidate.broker, self.unclean_since.is_some());
         (is_deferred && candidate.is_silent() && is_unproven)
             || (choice.may_be_new() && may_have_more && !candidate.is_blank())
     }

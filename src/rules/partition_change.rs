@@ -92,7 +92,16 @@ pub(super) struct AddedRules<'a> {
 }
 
 /// See [`AddedRules::choose_leader`].
-pub(super) type LeaderChooser<'a> = dyn Fn(&Partition, Option<BrokerId>) -> Option<BrokerId> + 'a;
+pub(super) type LeaderChooser<'a> =
+    dyn Fn(&Partition, Option<BrokerId>) -> Option<ChosenLeader> + 'a;
+
+/// A leader that the ISR and the ELR do not show to be complete.
+#[derive(Clone, Copy)]
+pub(super) struct ChosenLeader {
+    pub(super) broker: BrokerId,
+    /// Whether other evidence shows that, so that its election is not reported as unclean.
+    pub(super) is_intact: bool,
+}
 
 impl<'a> PartitionChange<'a> {
     /// A target without changes.
@@ -152,11 +161,14 @@ impl<'a> PartitionChange<'a> {
         let mut elr = self.target_elr(ctx);
 
         let mut election_result = self.elect_leader(&elr, ctx, rules);
+        let mut is_intact = false;
         if let Some(choose_leader) = rules.choose_leader
             && self.needs_comparison(&election_result)
         {
             let target = self.target_without_leader(&elr, ctx);
-            let leader = choose_leader(&target, election_result.leader);
+            let chosen = choose_leader(&target, election_result.leader);
+            is_intact = chosen.is_some_and(|chosen| chosen.is_intact);
+            let leader = chosen.map(|chosen| chosen.broker);
             election_result = ElectionResult { leader, is_unclean: leader.is_some() };
         }
         let is_eligible = election_result.leader.is_some_and(|leader| elr.contains(&leader));
@@ -171,7 +183,7 @@ impl<'a> PartitionChange<'a> {
                 record.isr = Some(isr_of_one.to_vec());
                 // Kafka omits the field if it does not change. It is what marks and counts an unclean election, and a
                 // partition can be recovering before it has a leader.
-                if !current_partition.recovering || rules.choose_leader.is_some() {
+                if !is_intact && (!current_partition.recovering || rules.choose_leader.is_some()) {
                     record.leader_recovery_state = i8::from(true);
                 }
             }

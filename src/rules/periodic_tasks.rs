@@ -8,7 +8,8 @@ use super::broker_changes::PARTITIONS_PER_SLICE_MAX;
 use super::catch_up_wait::CatchUpCheck;
 use super::leader_eligibility::{LeaderEligibility, is_active};
 use super::offline_partitions::may_need_comparison;
-use super::partition_change::Election;
+use super::offline_partitions::unclean_setting::UncleanSince;
+use super::partition_change::{Election, PartitionChange};
 use super::{
     BrokerChangePlan, Decision, DecisionContext, SoftStateChange, broker_changes, delegation_tokens,
 };
@@ -86,7 +87,16 @@ pub(crate) fn elect_leaderless_with(
                 || (may_need_comparison(partition)
                     && has_active_broker(ctx, &partition.replicas())))
     };
-    elect_leaders(ctx, eligibility, from, None, needs_election)
+    // This task runs more often than Kafka's checks, so it must not be the first to act on a
+    // changed setting.
+    let set_election = |change: &mut PartitionChange<'_>| {
+        if change.election == Election::Unclean
+            && UncleanSince::of(ctx, change.partition) == UncleanSince::NextCheck
+        {
+            change.election = Election::Online;
+        }
+    };
+    elect_leaders(ctx, eligibility, from, set_election, needs_election)
 }
 
 /// Elects the preferred leaders that are in sync, unless their brokers are catching up (`catch_up_wait.rs`). The response is
@@ -99,7 +109,8 @@ pub fn elect_preferred(
         return Decision::answer(None);
     }
     let (eligibility, catch_up) = (LeaderEligibility::of(ctx), CatchUpCheck::of(ctx));
-    elect_leaders(ctx, &eligibility, from, Some(Election::Preferred), |_, partition| {
+    let set_election = |change: &mut PartitionChange<'_>| change.election = Election::Preferred;
+    elect_leaders(ctx, &eligibility, from, set_election, |_, partition| {
         can_change_leader(ctx, partition) && !catch_up.postpones(partition)
     })
 }
@@ -110,22 +121,37 @@ pub fn elect_unclean(
     ctx: &DecisionContext<'_>,
     from: PartitionCursor,
 ) -> Decision<Option<PartitionCursor>> {
+    elect_unclean_with(ctx, &LeaderEligibility::of(ctx), from)
+}
+
+/// Runs [`elect_unclean`] with this eligibility, which then tells whether an election waits.
+pub(crate) fn elect_unclean_with(
+    ctx: &DecisionContext<'_>,
+    eligibility: &LeaderEligibility<'_>,
+    from: PartitionCursor,
+) -> Decision<Option<PartitionCursor>> {
     if ctx.image.counts().leaderless == 0 {
         return Decision::answer(None);
     }
-    elect_leaders(ctx, &LeaderEligibility::of(ctx), from, None, |eligibility, partition| {
-        partition.leader().is_none() && can_elect_unclean_leader(ctx, eligibility, partition)
-    })
+    elect_leaders(
+        ctx,
+        eligibility,
+        from,
+        |_| {},
+        |eligibility, partition| {
+            partition.leader().is_none() && can_elect_unclean_leader(ctx, eligibility, partition)
+        },
+    )
 }
 
 /// Holds an election in each partition for which `needs_election` is true. `needs_election` reads only the packed row, because
-/// hundreds of thousands of partitions may wait for a failed broker. Without an `election`, the topic
-/// determines whether it can be unclean. Stops at the limits of one run, and returns where to continue.
+/// hundreds of thousands of partitions may wait for a failed broker. `set_election` can replace the type of
+/// election that the topic allows. Stops at the limits of one run, and returns where to continue.
 fn elect_leaders(
     ctx: &DecisionContext<'_>,
     eligibility: &LeaderEligibility<'_>,
     from: PartitionCursor,
-    election: Option<Election>,
+    set_election: impl Fn(&mut PartitionChange<'_>),
     needs_election: impl Fn(&LeaderEligibility<'_>, PartitionView<'_>) -> bool,
 ) -> Decision<Option<PartitionCursor>> {
     let mut records: Vec<Record> = Vec::new();
@@ -141,9 +167,7 @@ fn elect_leaders(
         if needs_election(eligibility, view) {
             attempt_count += 1;
             let partition = view.to_owned();
-            let change = eligibility.change(view.topic(), &partition, |change| {
-                change.election = election.unwrap_or(change.election);
-            });
+            let change = eligibility.change(view.topic(), &partition, &set_election);
             records.extend(change.map(Record::from));
         }
     }

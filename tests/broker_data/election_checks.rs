@@ -84,11 +84,8 @@ impl Cluster {
             .or_else(|| current_choice.map(|choice| KafkaLeader::new(choice, self.now_ms)));
         let choice = kafka_leader.map(|it| it.choice);
         // A request that waits for answers is decided again, with the replicas that run by then.
-        let current_choice = if request.is_some() && !is_configured {
-            current_choice
-        } else {
-            choice
-        };
+        let current_choice =
+            if request.is_some() && !is_configured { current_choice } else { choice };
         let is_named = request == Some(ElectionRequest::NamedBroker);
         let is_unclean = is_named || choice.is_some_and(|it| it.rule == KafkaRule::Unclean);
         self.checks.note_election(elected, is_unclean);

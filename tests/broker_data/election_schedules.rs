@@ -97,8 +97,11 @@ impl Schedule {
         while !brokers.is_empty() {
             let broker = brokers.remove(random.below(brokers.len()));
             let fault = pick(&random, &[Fault::Crash, Fault::PowerLoss, Fault::NetworkLoss]);
-            let duration_ms =
-                if brokers.is_empty() { LONG_DURATIONS_MS[0] } else { pick(&random, &DURATIONS_MS[2..]) };
+            let duration_ms = if brokers.is_empty() {
+                LONG_DURATIONS_MS[0]
+            } else {
+                pick(&random, &DURATIONS_MS[2..])
+            };
             at_ms += random.below(SUCCESSOR_GAP_MS) as i64;
             self.events.push(fault_event((at_ms, fault, broker, Target::Broker, duration_ms)));
         }

@@ -40,6 +40,7 @@ ROWS = [
     Row("needed-replica", "can-stop is asked about the running replica of offline partitions", yakt_only=True),
     Row("wrong-address", "from the controller, a broker's address leads to a broker of another cluster"),
     Row("trimmed-log", "the old segments of a slightly longer log are deleted by hand; the last leader crashes"),
+    Row("unclean-switched-on", "retention has run; a stale replica starts first; unclean elections are switched on"),
     Row("moved-replica", "replicas are moved to another directory; the other broker is replaced; no queries"),
     Row(
         "replica-in-time",

@@ -219,6 +219,28 @@ def trimmed_log(replicas: Replicas) -> Results:
     yield "trimmed-log", offline_and_lost(replicas, ["trimmed"])
 
 
+def unclean_switched_on(replicas: Replicas) -> Results:
+    """Broker 2 misses the newest records and the retention of the oldest ones. The last leader, broker 3, is lost."""
+    topic = "aged"
+    replicas.create(topic, [1, 2, 3], min_insync_replicas=1)
+    replicas.write(topic, 100)
+    replicas.stop(2)
+    replicas.await_serving()
+    clients.alter(replicas.servers(), "TOPIC", topic, "retention.ms", "1")
+    replicas.await_log_range(1, topic, 100, 100)
+    clients.alter(replicas.servers(), "TOPIC", topic, "retention.ms", None)
+    replicas.await_serving()
+    replicas.acknowledged[topic].clear()
+    replicas.write(topic, 100)
+    replicas.stop(1)
+    replicas.crash(3)
+    replicas.await_offline([topic])
+    replicas.start(2)
+    replicas.start(1)
+    clients.alter(replicas.servers(), "TOPIC", topic, "unclean.leader.election.enable", "true")
+    yield "unclean-switched-on", offline_and_lost(replicas, [topic])
+
+
 def moved_replica(replicas: Replicas) -> Results:
     cluster, topics = replicas.cluster, {"moved": "false", "moved-unclean": "true"}
     for topic, is_unclean in topics.items():
@@ -460,6 +482,7 @@ STORIES = [
     Story(lost_broker, ["needed-replica", "lost-broker", "expired-log", "purged-log"], TWO_BROKERS),
     Story(wrong_address, ["wrong-address"], TWO_BROKERS),
     Story(trimmed_log, ["trimmed-log"], TWO_BROKERS),
+    Story(unclean_switched_on, ["unclean-switched-on"], ClusterKind(3, {"unclean.leader.election.interval.ms": 2000})),
     Story(moved_replica, ["moved-replica"], ClusterKind(2, {"yakt.moves.sizes": "false"})),
     Story(
         power_loss,

@@ -82,6 +82,8 @@ fn offline_partitions_are_planned_and_elected_through_a_follower() {
         "{text}"
     );
     assert!(text.contains("Acknowledged records can be lost in 1 of them."), "{text}");
+    let text = elect("").1;
+    assert!(text.contains("Start broker 103. If its disk is lost, so are the records"), "{text}");
 
     // A mistake must not select everything.
     for (query, status) in [

@@ -144,6 +144,11 @@ impl ActiveController<'_> {
         }
     }
 
+    /// Notes that Kafka would now read `unclean.leader.election.enable` for all offline partitions.
+    pub(super) fn note_unclean_check(&mut self) {
+        self.leader.soft_state.unclean_checks.note(&self.leader.ahead_image, self.now.millis);
+    }
+
     fn run_periodic_task(&mut self, due_task: DueTask) {
         let task = match due_task {
             DueTask::Expiry if self.leader.can_fence_crashed_broker() => {
@@ -194,8 +199,14 @@ impl ActiveController<'_> {
                 decision.map(drop)
             }
             DueTask::Unclean(from) => {
-                let decision = periodic_tasks::elect_unclean(&ctx, from);
+                let eligibility = LeaderEligibility::of(&ctx);
+                let decision = periodic_tasks::elect_unclean_with(&ctx, &eligibility, from);
+                let remaining_wait_ms = eligibility.remaining_wait_ms();
                 self.leader.schedule.note_unclean_elections(decision.response, self.now.ticks);
+                if let Some(remaining_ms) = remaining_wait_ms {
+                    self.leader.schedule.note_limited_wait(remaining_ms, self.now.ticks);
+                }
+                self.note_unclean_check();
                 decision.map(drop)
             }
             DueTask::Demotions(from) => {

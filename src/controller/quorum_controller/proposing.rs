@@ -41,6 +41,7 @@ impl ActiveController<'_> {
                         .reschedule_demotion_check(&self.leader.ahead_image, self.now.ticks);
                 }
                 if records.iter().any(is_unfence_record) {
+                    self.note_unclean_check();
                     self.leader.schedule.on_broker_unfenced(self.now.ticks);
                 } else if records.iter().any(marks_replaced_directory) {
                     self.leader.schedule.request_leaderless_elections(self.now.ticks);

@@ -1,5 +1,6 @@
 //! Collects what the image, the answers of brokers and the history show of the replicas of a partition without a leader.
 
+use super::unclean_setting::UncleanSince;
 use super::{is_clean, is_eligible, is_marked, last_leader};
 use crate::ids::{BrokerId, Offset};
 use crate::image::Partition;
@@ -13,8 +14,8 @@ pub(crate) struct Candidates<'a> {
     pub(super) ctx: &'a DecisionContext<'a>,
     /// The partition as it is if the current decision elects no leader.
     pub(super) partition: &'a Partition,
-    /// `unclean.leader.election.enable`.
-    pub(super) allows_unclean: bool,
+    /// `None` unless `unclean.leader.election.enable` is true.
+    pub(super) unclean_since: Option<UncleanSince>,
     replicas: Vec<Candidate<'a>>,
 }
 
@@ -53,7 +54,8 @@ impl<'a> Candidates<'a> {
     ) -> Self {
         let topic = ctx.image.topic(partition.topic_id);
         let allows_unclean = topic.is_some_and(|topic| eligibility.topic(topic).unclean);
-        let mut candidates = Self { ctx, partition, allows_unclean, replicas: Vec::new() };
+        let unclean_since = allows_unclean.then(|| UncleanSince::of(ctx, partition));
+        let mut candidates = Self { ctx, partition, unclean_since, replicas: Vec::new() };
         // A sessionless broker has no process that could answer.
         let can_query = ctx.soft_state.replica_logs.is_some()
             && partition.replicas.len() > 1
@@ -125,6 +127,18 @@ impl<'a> Candidates<'a> {
         let broker = self.ctx.image.broker(candidate.broker).filter(|it| it.is_active());
         let began_at = self.history().and_then(|it| it.leader_lost_at(self.partition));
         broker.zip(began_at).map_or(Offset::MAX, |(it, began_at)| it.stamp.offset.max(began_at))
+    }
+
+    /// Whether a new process of this broker has registered, and has not been unfenced yet.
+    pub(super) fn is_starting(&self, candidate: &Candidate<'_>) -> bool {
+        let known = self.history().zip(self.ctx.image.broker(candidate.broker));
+        candidate.can_return
+            && known.is_some_and(|(history, broker)| history.is_starting(broker.id, broker.epoch))
+    }
+
+    /// Whether this is the last leader, and only its process has failed.
+    pub(super) fn has_kept_host_and_directory(&self, candidate: &Candidate<'_>) -> bool {
+        candidate.is_last_leader && !candidate.has_new_directory && self.has_host_survived()
     }
 
     /// Whether crash detection saw the host of the last leader alive after its crash, so that its page cache was not lost.

@@ -90,6 +90,8 @@ pub(crate) struct ElectionCandidate {
     pub(crate) is_complete: bool,
     /// Whether it was the last leader.
     pub(crate) is_last_leader: bool,
+    /// The start offset of its log; null if it has not reported one.
+    pub(crate) start_offset: Option<i64>,
     /// The end offset of its log; null if it has not reported one.
     pub(crate) end_offset: Option<i64>,
     /// The leader epoch of its last record; null if that is not known.
@@ -275,6 +277,18 @@ fn is_at_risk(choice: &LeaderChoice) -> bool {
     choice.as_ref().is_ok_and(|(_, loss)| *loss != PossibleLoss::default())
 }
 
+fn changed_directory_text(candidates: &Candidates<'_>) -> String {
+    let text = "A replica with a new log directory has its records if its files were moved there, and is empty \
+        otherwise. The others delete what the leader lacks, so find out which broker has the records. Then you must name \
+        that broker";
+    match candidates.iter().find(|replica| replica.is_last_leader) {
+        Some(Candidate { broker: BrokerId(id), .. }) => {
+            format!("{text}. Broker {id} was the last leader, so name it if it has kept its files")
+        }
+        None => text.to_owned(),
+    }
+}
+
 fn describe_election(
     view: PartitionView<'_>,
     candidates: &Candidates<'_>,
@@ -290,10 +304,7 @@ fn describe_election(
         Ok((leader, loss)) => loss.text(*leader),
         Err(Obstacle::NoneRunning) => "No replica is running".to_owned(),
         Err(Obstacle::Pending) => "A running replica has not reported its log yet".to_owned(),
-        Err(Obstacle::ChangedDirectory) => "A replica with a new log directory has its records if its files were \
-            moved there, and is empty otherwise. The others delete what the leader lacks, so find out which broker has the \
-            records. Then you must name that broker"
-            .to_owned(),
+        Err(Obstacle::ChangedDirectory) => changed_directory_text(candidates),
         Err(Obstacle::NoReplica(BrokerId(id))) => format!("Broker {id} has no replica"),
         Err(Obstacle::NotRunning(BrokerId(id))) => format!("The replica on broker {id} is down"),
     };
@@ -303,6 +314,7 @@ fn describe_election(
         has_new_directory: it.has_new_directory,
         is_complete: it.is_complete,
         is_last_leader: it.is_last_leader,
+        start_offset: it.log.map(|log| log.start_offset),
         end_offset: it.log.map(|log| log.end_offset),
         last_epoch: it.log.and_then(|log| log.last_epoch),
         left_isr_ms: it.last_sync.left_at,

@@ -161,6 +161,15 @@ impl Outage {
         self.view().leader().map(|leader| leader.0)
     }
 
+    /// The leader after Kafka's periodic check for unclean elections.
+    pub(super) fn leader_after_periodic_check(&mut self) -> Option<i32> {
+        let ctx = self.cluster.decision_context(0);
+        let decision = periodic_tasks::elect_unclean(&ctx, PartitionCursor::default());
+        self.cluster.apply_decision(decision);
+        self.cluster.soft_state.unclean_checks.note(&self.cluster.image, self.cluster.now);
+        self.leader()
+    }
+
     /// The brokers that the status names.
     pub(super) fn awaited_brokers(&self) -> Vec<i32> {
         raw_ids(&awaited_brokers(&self.cluster.decision_context(0).view, self.view()))

@@ -11,6 +11,8 @@ pub(super) struct PossibleLoss {
     pub(super) records: i64,
     /// The replicas that have reported records which the leader lacks, and which may have been acknowledged.
     pub(super) other_logs: Vec<BrokerId>,
+    /// The replicas of which the leader lacks only records before the start of its own log.
+    pub(super) older_logs: Vec<BrokerId>,
     /// The replicas that may have such records.
     pub(super) unknown_logs: Vec<BrokerId>,
 }
@@ -24,6 +26,9 @@ impl PossibleLoss {
         for other in candidates.iter().filter(|it| it.broker != leader.broker) {
             match (leader.log, other.log) {
                 _ if leader.has_records_of(other) => {}
+                _ if leader.contains(other) || leader.supersedes(other) => {
+                    loss.older_logs.push(other.broker);
+                }
                 (Some(log), Some(other_log)) => {
                     loss.records = loss.records.max(other_log.end_offset - log.end_offset);
                     loss.other_logs.push(other.broker);
@@ -42,6 +47,10 @@ impl PossibleLoss {
                 0 => format!("The log of {brokers} has other records than that of broker {leader}, which are deleted"),
                 count => format!("The log of {brokers} is {count} offsets longer. What broker {leader} lacks is deleted"),
             });
+        }
+        if !self.older_logs.is_empty() {
+            let brokers = nodes_text("broker", &self.older_logs);
+            sentences.push(format!("The log of {brokers} begins earlier, and its older records are deleted. They have expired, unless segments of broker {leader} were deleted by hand"));
         }
         if !self.unknown_logs.is_empty() {
             let brokers = nodes_text("broker", &self.unknown_logs);

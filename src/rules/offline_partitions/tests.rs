@@ -10,6 +10,8 @@ use crate::rules::test_cluster::{broker_ids, directory_id, topic_id};
 use crate::rules::{BrokerChangePlan, LeaderSoftState};
 
 mod changed_files;
+mod changed_setting;
+mod killed_brokers;
 
 const SHORT: Replica = Log(0, &[(0, 50)]);
 const FULL: Replica = Log(0, &[(0, 100)]);

@@ -3,6 +3,7 @@
 //! The times come from the metadata log, so a failover does not extend them. What the current decision changes counts as
 //! changed now.
 
+use super::unclean_setting::UncleanSince;
 use super::{Candidate, Candidates, UncleanElection};
 use crate::ids::{BrokerId, Millis, Stamp};
 use crate::rules::replica_logs::ANSWER_WAIT_MS;
@@ -28,46 +29,93 @@ impl Candidates<'_> {
         unclean: UncleanElection,
     ) -> Option<LimitedWait> {
         // Each variable that ends in `_left` is the remaining time of one reason to wait.
-        let controller_ms = self.ctx.soft_state.leadership_ms(self.ctx.ticks);
-        let is_automatic = unclean == UncleanElection::Forbidden;
-        let running = self.iter().filter(|it| it.is_running);
-        let queried_ms = running.map(|it| self.unchanged_ms(it)).fold(controller_ms, i64::min);
-        let query_left = if is_automatic { ANSWER_WAIT_MS } else { SHORT_ANSWER_WAIT_MS }
-            .saturating_sub(queried_ms);
-        let comparison_left = match unclean {
-            UncleanElection::Requested | UncleanElection::Command => i64::MAX,
-            _ if choice.may_be_new() => i64::MAX,
-            _ => (ANSWER_WAIT_MS - self.unchanged_ms(choice))
-                .max(SHORT_ANSWER_WAIT_MS.saturating_sub(controller_ms)),
-        };
-        let recovery_left = match self.ctx.settings.log_comparison_wait_ms() {
-            _ if !is_automatic || choice.may_be_new() => 0,
-            _ if self.has_host_survived() && !self.iter().any(|it| it.is_complete) => 0,
-            Some(limit_ms) => limit_ms.saturating_sub(self.waited_ms(choice)),
-            None => i64::MAX,
-        };
-        // Nothing can be proven without the log of Kafka's choice.
+        let query_left = self.query_time_left(unclean);
+        let comparison_left = self.comparison_time_left(choice, unclean);
+        let recovery_left = self.recovery_time_left(choice, unclean);
+        let confirmation_left = self.confirmation_time_left(choice, unclean);
+
+        // Nothing can be proven without the log of Kafka's choice, so no wait outlasts that for it.
         let choice_left = match choice.log {
             None if choice.is_answer_expected => query_left.min(comparison_left),
             None => 0,
             Some(_) => i64::MAX,
         };
         let has_other_log = self.iter().any(|it| it.log.is_some() && it.broker != choice.broker);
-        let time_left = |it: &Candidate<'_>| {
-            let is_recent = it.last_sync.ms_before_outage <= self.last_minute_ms();
-            let saving_left = if is_recent || it.is_complete { recovery_left } else { 0 };
-            let time_left = match it.is_answer_expected {
-                true if it.broker != choice.broker => {
+
+        let time_left = |replica: &Candidate<'_>| {
+            // Only these replicas can have records that Kafka's choice had not flushed yet.
+            let is_recent = replica.last_sync.ms_before_outage <= self.last_minute_ms();
+            let saving_left = if is_recent || replica.is_complete { recovery_left } else { 0 };
+            let time_left = match replica.is_answer_expected {
+                true if replica.broker != choice.broker => {
                     query_left.min(comparison_left.max(saving_left))
                 }
-                true if it.log.is_none() && has_other_log => choice_left,
-                false if it.can_return && it.log.is_none() => saving_left,
+                // The log of Kafka's choice matters only if there is another one to compare.
+                true if replica.log.is_none() && has_other_log => choice_left,
+                false if replica.can_return && replica.log.is_none() => {
+                    saving_left.max(confirmation_left)
+                }
                 _ => 0,
             };
             time_left.min(choice_left)
         };
         let remaining_ms = self.iter().map(time_left).max().filter(|ms| *ms > 0)?;
         Some(LimitedWait { brokers: self.brokers(|it| time_left(it) > 0), remaining_ms })
+    }
+
+    /// The time for answers, which counts from the moment when the last replica could be asked.
+    fn query_time_left(&self, unclean: UncleanElection) -> i64 {
+        let controller_ms = self.ctx.soft_state.leadership_ms(self.ctx.ticks);
+        let running = self.iter().filter(|replica| replica.is_running);
+        let queried_ms = running.map(|it| self.unchanged_ms(it)).fold(controller_ms, i64::min);
+        let is_automatic = unclean == UncleanElection::Forbidden;
+        if is_automatic { ANSWER_WAIT_MS } else { SHORT_ANSWER_WAIT_MS }.saturating_sub(queried_ms)
+    }
+
+    /// The time for the whole comparison, which counts from the moment when Kafka would elect. So
+    /// replicas that start one after the other do not extend it.
+    fn comparison_time_left(&self, choice: &Candidate<'_>, unclean: UncleanElection) -> i64 {
+        // A request has its own timeout, and a directory that may be empty needs proof.
+        let is_request = matches!(unclean, UncleanElection::Requested | UncleanElection::Command);
+        if is_request || choice.may_be_new() {
+            return i64::MAX;
+        }
+        let allowed_ms = match self.unclean_since.filter(|_| !choice.is_eligible) {
+            None | Some(UncleanSince::LeaderLoss) => i64::MAX,
+            Some(UncleanSince::Check(check)) => self.elapsed_ms(check.time, choice),
+            Some(UncleanSince::NextCheck) => 0,
+        };
+        let electable_ms = self.unchanged_ms(choice).min(allowed_ms);
+        // A new controller has no answers, and must ask again.
+        let controller_ms = self.ctx.soft_state.leadership_ms(self.ctx.ticks);
+        (ANSWER_WAIT_MS - electable_ms).max(SHORT_ANSWER_WAIT_MS.saturating_sub(controller_ms))
+    }
+
+    /// The time for brokers that are down, and may have records that Kafka's choice has lost.
+    fn recovery_time_left(&self, choice: &Candidate<'_>, unclean: UncleanElection) -> i64 {
+        match self.ctx.settings.log_comparison_wait_ms() {
+            // An unclean election gives up the replicas that are down.
+            _ if unclean != UncleanElection::Forbidden => 0,
+            // The wait without a limit applies instead.
+            _ if choice.may_be_new() => 0,
+            // The last leader has kept its page cache.
+            _ if self.has_host_survived() && !self.iter().any(|it| it.is_complete) => 0,
+            Some(limit_ms) => limit_ms.saturating_sub(self.waited_ms(choice)),
+            None => i64::MAX,
+        }
+    }
+
+    /// The time for brokers that start together with a last leader whose host has survived. Their
+    /// answers can confirm that it is [intact](Self::is_intact), but only if none of them is missing.
+    fn confirmation_time_left(&self, choice: &Candidate<'_>, unclean: UncleanElection) -> i64 {
+        let can_be_confirmed = unclean == UncleanElection::Forbidden
+            && self.has_kept_host_and_directory(choice)
+            && self.iter().all(|replica| replica.is_running || self.is_starting(replica));
+        if !can_be_confirmed {
+            return 0;
+        }
+        let limit_ms = self.ctx.settings.log_comparison_wait_ms().unwrap_or(i64::MAX);
+        limit_ms.min(SHORT_ANSWER_WAIT_MS).saturating_sub(self.waited_ms(choice))
     }
 
     /// A broker leaves the ISR up to a session timeout after it has lost power.

@@ -5,12 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::PartitionKey;
-use crate::ids::{BrokerEpoch, BrokerId, Epoch, Millis, NO_BROKER, Offset, Stamp};
+use crate::ids::{
+    BrokerEpoch, BrokerId, ConfigKind, ConfigResource, Epoch, Millis, NO_BROKER, Offset, Stamp,
+};
 use crate::image::partition::NO_LEADER_CHANGE;
 use crate::image::{Image, Partition};
 use crate::records::batch::Batch;
-use crate::records::{PartitionChangeRecord, Record};
+use crate::records::{ConfigRecord, PartitionChangeRecord, Record};
 use crate::rules::broker_changes::RECORDS_PER_SLICE_MAX;
+use crate::rules::configs::UNCLEAN_LEADER_ELECTION_ENABLE;
 
 /// A batch with a slice of a large fence takes at most this long. Such fences run one after the other, so their time would
 /// separate brokers that have failed together.
@@ -23,6 +26,10 @@ pub(crate) struct IsrHistory {
     partitions: Arc<BTreeMap<PartitionKey, PartitionHistory>>,
     /// The records that fence (`false`) and unfence (`true`) each broker.
     fence_changes: BTreeMap<BrokerId, Vec<(Stamp, bool)>>,
+    /// The records that unfence any broker.
+    unfencings: Vec<Stamp>,
+    /// The last value of `unclean.leader.election.enable` of each resource, and since when it has had it.
+    unclean_settings: Arc<BTreeMap<ConfigResource, (Option<String>, Offset)>>,
     /// The processes of brokers that the records name, each with the offset from which it is registered.
     processes: BTreeMap<(BrokerId, BrokerEpoch), Offset>,
     /// The processes that crash detection has seen end on a running host.
@@ -222,10 +229,48 @@ impl IsrHistory {
         broker: BrokerId,
         known_offset: Offset,
     ) -> Option<Millis> {
-        let change = self.find(partition)?.last_isr_change?;
+        let change = self.last_isr_change(partition)?;
         let unfencing =
             self.next_fence_change(broker, change).filter(|(_, is_unfenced)| *is_unfenced);
         (known_offset < self.end_offset).then(|| unfencing.map_or(change, |it| it.0).time)
+    }
+
+    /// Whether this process has registered within the history or after it, and was never unfenced.
+    pub(crate) fn is_starting(&self, broker: BrokerId, epoch: BrokerEpoch) -> bool {
+        let is_recent = epoch >= self.end_offset || self.processes.contains_key(&(broker, epoch));
+        let last_change = self.fence_changes.get(&broker).and_then(|changes| changes.last());
+        is_recent && last_change.is_none_or(|(stamp, _)| stamp.offset < epoch)
+    }
+
+    /// The offset of the last change of `unclean.leader.election.enable` in this resource.
+    pub(crate) fn unclean_setting_changed_at(&self, resource: &ConfigResource) -> Option<Offset> {
+        self.unclean_settings.get(resource).map(|(_, offset)| *offset)
+    }
+
+    /// The first known record from this offset on with which Kafka would have tried an election.
+    pub(crate) fn first_check_since(&self, partition: &Partition, offset: Offset) -> Option<Stamp> {
+        let earlier_count = self.unfencings.partition_point(|stamp| stamp.offset < offset);
+        let unfencing = self.unfencings.get(earlier_count).copied();
+        let isr_change = self.last_isr_change(partition).filter(|stamp| stamp.offset >= offset);
+        unfencing.into_iter().chain(isr_change).min()
+    }
+
+    /// The last change of the replicas that can lead without an unclean election.
+    fn last_isr_change(&self, partition: &Partition) -> Option<Stamp> {
+        self.find(partition)?.last_isr_change
+    }
+
+    fn add_config(&mut self, record: &ConfigRecord, offset: Offset) {
+        let kind = ConfigKind::from_code(record.resource_type);
+        let Some(kind) = kind.filter(|_| record.name == UNCLEAN_LEADER_ELECTION_ENABLE) else {
+            return;
+        };
+        let resource = ConfigResource { kind, name: record.resource_name.clone() };
+        // The configuration of brokers gets a record also if its value stays the same.
+        if self.unclean_settings.get(&resource).is_none_or(|(value, _)| *value != record.value) {
+            Arc::make_mut(&mut self.unclean_settings)
+                .insert(resource, (record.value.clone(), offset));
+        }
     }
 
     fn next_fence_change(&self, broker: BrokerId, after: Stamp) -> Option<(Stamp, bool)> {
@@ -266,7 +311,9 @@ impl IsrHistory {
                 self.processes.entry((it.broker_id, it.broker_epoch)).or_insert(it.broker_epoch);
                 let change = (it.fenced != 0).then_some((stamp, it.fenced < 0));
                 self.fence_changes.entry(it.broker_id).or_default().extend(change);
+                self.unfencings.extend((it.fenced < 0).then_some(stamp));
             }
+            Record::Config(config) => self.add_config(config, stamp.offset),
             Record::UnregisterBroker(_) => {}
             _ => return false,
         }

@@ -128,14 +128,15 @@ fn log_that_begins_later_replaces_the_last_leader_only_after_a_power_loss() {
 }
 
 #[test]
-fn log_that_begins_later_replaces_no_other_choice_and_its_plan_names_the_loss() {
+fn log_that_begins_later_replaces_a_stale_replica_but_no_eligible_one() {
     with_outage(|mut outage| {
         outage.start(1, FULL);
         outage.start(2, TRIMMED);
         let plan = outage.elect(None, false);
-        assert_eq!((plan.leader, plan.offsets_lost), (Some(1), 1));
-        let text = outage.elect(Some(2), false).text;
-        assert!(text.starts_with("The log of broker 1 has other records"), "{text}");
+        assert_eq!((plan.leader, plan.is_at_risk), (Some(2), true));
+        assert!(plan.text.starts_with("The log of broker 1 begins earlier"), "{plan:?}");
+        assert_eq!(plan.candidates[1].start_offset, Some(90));
+        assert_eq!(outage.elect(Some(1), false).offsets_lost, 1);
         start_after_move(&mut outage, 3, FULL);
         assert_eq!(outage.leader(), Some(3));
     });
@@ -179,4 +180,14 @@ fn last_leader_in_a_crash_loop_is_replaced_at_the_limit() {
             assert_eq!(outage.leader_after(1), Some(2));
         });
     }
+}
+
+#[test]
+fn plan_names_the_last_leader_if_all_directories_have_new_ids() {
+    with_outage(|mut outage| {
+        (1..=3).for_each(|id| start_after_move(&mut outage, id, Refuses));
+        let text = outage.elect(None, false).text;
+        assert!(text.contains("Broker 3 was the last leader"), "{text}");
+        assert_needs_name(&mut outage, 3);
+    });
 }
