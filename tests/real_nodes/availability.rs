@@ -35,6 +35,8 @@ use crate::ids::{Epoch, Offset};
 const SYNC_TIME_MAX: Duration = Duration::from_secs(1);
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(400);
 const LOSS_PERCENT_MAX: u32 = 5;
+/// A packet that is lost five to seven times in a row, depending on the round trip, is this late.
+const LOSS_DELAY_MAX: Duration = Duration::from_secs(30);
 /// Writes resume within this time and so many rounds. A round is a sync, a round trip and a look-up.
 const RESUME_TIME: (Duration, u32) = (Duration::from_secs(15), 20);
 /// A session, and the heartbeat before it.
@@ -316,6 +318,11 @@ impl Checks<'_> {
         let works_with_leader = |follower: &Host| {
             self.group(&[leader.host, *follower]).is_some_and(|it| now - it.since > SESSION_TIME)
         };
+        // A packet that a lossy link has delayed arrives even if the link is cut by then.
+        let may_have_delayed_packets = |broker: &Host| {
+            let lossy_until = cluster.faults.borrow().lossy_until[broker.0];
+            lossy_until.is_some_and(|end| now.saturating_sub(end) < LOSS_DELAY_MAX + SESSION_TIME)
+        };
         let has_lost_leader = |broker: &&Host| {
             [(**broker, leader.host), (leader.host, **broker)].into_iter().any(|(from, to)| {
                 let link = world::with(|it| it.network.link(from, to));
@@ -324,7 +331,7 @@ impl Checks<'_> {
             }) && !followers.is_empty()
                 && followers.iter().all(works_with_leader)
                 && self.contact_time(**broker, &followers) > SESSION_TIME
-                && !cluster.faults.borrow().has_had_loss[broker.0]
+                && !may_have_delayed_packets(broker)
                 && is_established(broker)
         };
         if !majorities.iter().any(|group| now - group.since > SESSION_TIME) {

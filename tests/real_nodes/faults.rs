@@ -137,8 +137,8 @@ pub(super) struct ActiveFaults {
     /// When the condition or the process of each host has last changed.
     pub(super) host_changed_at: [Duration; Host::COUNT],
     pub(super) link_changed_at: [[Duration; Host::COUNT]; Host::COUNT],
-    /// Whether a link of each host has been lossy. A packet that it has delayed arrives even if the link is cut by then.
-    pub(super) has_had_loss: [bool; Host::COUNT],
+    /// Until when a link of each host was lossy. It is the longest time while one still is.
+    pub(super) lossy_until: [Option<Duration>; Host::COUNT],
     /// Since when the look-ups of each host are slow or fail.
     lookup_fault_since: [Option<Duration>; Host::COUNT],
     /// The voter that is being removed or added.
@@ -402,9 +402,12 @@ impl Cluster {
             let has_fault = host.do_lookups_fail || host.lookup_time > healthy_host.lookup_time;
             *since = since.or(Some(now)).filter(|_| has_fault);
         }
+        for (until, links) in active.lossy_until.iter_mut().zip(&links) {
+            let is_lossy = links.iter().any(|link| link.loss_percent > 0);
+            *until = if is_lossy { Some(Duration::MAX) } else { until.map(|end| end.min(now)) };
+        }
         world::with(|world| {
             for (from, to) in (0..Host::COUNT).flat_map(|a| (0..Host::COUNT).map(move |b| (a, b))) {
-                active.has_had_loss[from] |= links[from][to].loss_percent > 0;
                 if world.network.links[from][to] != links[from][to] {
                     active.link_changed_at[from][to] = now;
                 }

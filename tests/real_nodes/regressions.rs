@@ -14,3 +14,12 @@ fn stored_schedules_violate_no_check() {
         assert!(outcome.result.is_ok(), "{}\n{} fails", outcome.timeline, path.display());
     }
 }
+
+/// `docs/reference/failures.md` states this difference from Apache's controller. If the schedule
+/// passes, move it to `regressions`, and delete the statement.
+#[test]
+fn brokers_that_hardly_run_cause_a_needless_hand_over() {
+    let outcome = Schedule::parse(include_str!("known_differences/overlapping-pauses.txt")).run();
+    let failed_check = outcome.result.err().map(|violation| violation.check);
+    assert_eq!(failed_check, Some("calm"), "{}", outcome.timeline);
+}
