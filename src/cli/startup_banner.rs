@@ -8,6 +8,13 @@ use crate::node::StartedNode;
 use crate::settings::listeners::join;
 use crate::text_escaping::quote_shell_argument;
 
+/// `cargo run` builds without optimization, and such a binary is many times slower.
+const BUILD_LINE: &str = if cfg!(debug_assertions) {
+    "  Build    unoptimized; real use and measurements need cargo run --release\n"
+} else {
+    ""
+};
+
 /// The addresses of the node, its cluster, and what brokers need. In an outage, advice to format a broker would be
 /// dangerous, so only a new cluster gets it.
 pub(super) fn format_banner(
@@ -41,7 +48,7 @@ pub(super) fn format_banner(
          \x20 HTTP     {}\n\
          \x20 Console  {}\n\
          \x20 Data     {}\n\
-         {commands}",
+         {BUILD_LINE}{commands}",
         list(started_node.kafka),
         list(started_node.http),
         console_url(started_node).as_deref().unwrap_or("off"),
