@@ -1,4 +1,4 @@
-# The same scripts as a contributor runs. They need root for network namespaces and mounts.
+# The same scripts as a contributor runs. Most need root for network namespaces and mounts.
 name: test
 
 on:
@@ -47,6 +47,16 @@ jobs:
       - uses: actions/checkout@v7
       - run: scripts/suites/sim ${{ matrix.options }} --seed "$(date +%s)" --hours 1
 
+  # The README's commands, without root and without scripts/setup.
+  first-steps:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7
+      - run: cargo build --locked
+      - run: scripts/demo
+      - run: cargo test --locked
+
   # YAKt has only been type-checked for macOS, so a failure of this job does not fail the workflow.
   macos:
     runs-on: macos-15
@@ -56,6 +66,9 @@ jobs:
       - uses: actions/checkout@v7
       - run: cargo build --locked
       - run: scripts/check-binary target/debug/yakt
+      - run: scripts/demo
+      - run: scripts/quorum up && scripts/quorum kill-leader && scripts/quorum leader && scripts/quorum down
+      - run: cargo test --locked --no-fail-fast
 
   advisories:
     runs-on: ubuntu-24.04

@@ -1,5 +1,7 @@
 //! Rules for the code itself: allowed imports, names, comments.
 
+mod tiers;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
