@@ -7,7 +7,6 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::{ClientConnection, ServerConnection};
 use tempfile::TempDir;
-use testkit::host::lacks_program;
 
 use super::active_config::iana_suite_name;
 use super::*;
@@ -285,10 +284,8 @@ const RSA: &[&str] = &["rsa:2048"];
 const EC: &[&str] = &["ec", "-pkeyopt", "ec_paramgen_curve:P-256"];
 
 #[test]
+#[ignore = "it needs openssl"]
 fn legacy_certificates_work_in_all_tls_versions() {
-    if lacks_program(&["openssl"]) {
-        return;
-    }
     let folder = TempDir::new().unwrap();
     for (key, sign) in [(RSA, &[][..]), (EC, &[]), (RSA, &["-sha1"])] {
         let key_store = sign_with_openssl(&folder, key, sign);
@@ -315,10 +312,8 @@ fn legacy_certificates_work_in_all_tls_versions() {
 }
 
 #[test]
+#[ignore = "it needs openssl"]
 fn key_is_selected_by_peer_support() {
-    if lacks_program(&["openssl"]) {
-        return;
-    }
     let folder = TempDir::new().unwrap();
     let two_keys = sign_with_openssl(&folder, RSA, &[]) + &sign_with_openssl(&folder, EC, &[]);
     let two_keys = write_file(&folder, "two", &two_keys);

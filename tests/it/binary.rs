@@ -58,3 +58,12 @@ pub(super) fn write_properties(directory: &Path, extra_config: &str) {
     );
     std::fs::write(directory.join("node.properties"), text).expect("written");
 }
+
+/// The binary that this variable names, or else the one that `scripts/build-release` makes of the commit.
+pub(crate) fn released_binary(variable: &str, commit: &str) -> std::path::PathBuf {
+    if let Some(path) = std::env::var_os(variable) {
+        return path.into();
+    }
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/build-release");
+    successful_stdout(Command::new(script).arg(commit).output().unwrap()).trim_end().into()
+}

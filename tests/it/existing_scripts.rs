@@ -36,12 +36,11 @@ fn sigquit_logs_the_state_without_a_quorum() {
 }
 
 #[test]
+#[ignore = "it needs root"]
 fn backup_by_root_does_not_block_the_service_user() {
     let directory = temp_directory();
     let root = directory.path();
-    if fs::metadata(root).unwrap().uid() != ROOT {
-        return eprintln!("skipped: backups by two users, because they need root");
-    }
+    assert_eq!(fs::metadata(root).unwrap().uid(), ROOT, "the test needs root");
     fs::set_permissions(root, Permissions::from_mode(0o755)).unwrap();
     // The service user may be unable to reach the build directory. A copy by this process could not be run while a child
     // of another test has inherited its file descriptor.

@@ -2,15 +2,13 @@
 //! classes are generated from.
 //!
 //! The files are in the `kafka-metadata` jar (`common/metadata/*.json`) and not in this repository.
-//! `scripts/test` unpacks them and names the folder in `YAKT_KAFKA_SCHEMAS`; without it nothing is
-//! compared, and the test says so.
+//! `scripts/test` unpacks them and names the folder in `YAKT_KAFKA_SCHEMAS`.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
-use testkit::host::report_skipped;
 use yakt::records::{FieldSchema, Schema, schemas};
 
 const FOLDER: &str = "YAKT_KAFKA_SCHEMAS";
@@ -37,11 +35,9 @@ struct Field {
 }
 
 #[test]
+#[ignore = "it needs Kafka's schemas from scripts/setup"]
 fn record_schemas_match_kafka() {
-    let Ok(folder) = std::env::var(FOLDER) else {
-        report_skipped(&format!("the comparison of record schemas, because {FOLDER} is not set"));
-        return;
-    };
+    let folder = std::env::var(FOLDER).expect(FOLDER);
     let mut expected = BTreeMap::new();
     let mut records = 0;
     for entry in fs::read_dir(&folder).unwrap() {

@@ -1,7 +1,7 @@
 //! Three controllers that use TLS and are not in `super.users` keep their quorum during a rolling upgrade and a rolling
 //! replacement of their certificates.
 //!
-//! `YAKT_RELEASED` names the release that they start with; the default is the current build.
+//! `YAKT_RELEASED` names the release that they start with; the default is the last one, built from git.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -101,9 +101,8 @@ fn assert_writable(nodes: &[Node], name: &str) {
     }
 }
 
-fn assert_quorum_survives(kind: Certificates) {
-    let released_binary =
-        std::env::var_os("YAKT_RELEASED").map_or_else(|| YAKT.into(), PathBuf::from);
+fn assert_quorum_survives_upgrade(kind: Certificates) {
+    let released_binary = crate::binary::released_binary("YAKT_RELEASED", "last");
     let quorum = Quorum::new(kind);
     let mut nodes: Vec<Node> =
         (0..3).map(|node| quorum.start_node(&released_binary, node)).collect();
@@ -113,6 +112,10 @@ fn assert_quorum_survives(kind: Certificates) {
         nodes.insert(number, quorum.start_node(Path::new(YAKT), number));
         assert_writable(&nodes, &format!("upgraded-{number}"));
     }
+    assert_quorum_survives_renewal(&quorum, nodes, kind);
+}
+
+fn assert_quorum_survives_renewal(quorum: &Quorum, mut nodes: Vec<Node>, kind: Certificates) {
     let shared_certificate = quorum.issue_certificate(2_200);
     for number in 0..3 {
         let certificate = if kind == Certificates::PerNode {
@@ -150,11 +153,23 @@ fn plaintext_command_reports_tls_listener() {
 }
 
 #[test]
+#[ignore = "it needs an earlier release"]
 fn quorum_survives_upgrade_with_shared_certificate() {
-    assert_quorum_survives(Certificates::Shared);
+    assert_quorum_survives_upgrade(Certificates::Shared);
 }
 
 #[test]
+#[ignore = "it needs an earlier release"]
 fn quorum_survives_upgrade_with_per_node_certificates() {
-    assert_quorum_survives(Certificates::PerNode);
+    assert_quorum_survives_upgrade(Certificates::PerNode);
+}
+
+#[test]
+fn quorum_survives_renewal_of_its_certificates() {
+    for kind in [Certificates::Shared, Certificates::PerNode] {
+        let quorum = Quorum::new(kind);
+        let nodes: Vec<_> = (0..3).map(|node| quorum.start_node(Path::new(YAKT), node)).collect();
+        assert_writable(&nodes, "before");
+        assert_quorum_survives_renewal(&quorum, nodes, kind);
+    }
 }

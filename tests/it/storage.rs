@@ -18,7 +18,6 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use testkit::host::report_skipped;
 use yakt::controller::{ProposalOutcome, QuorumEvent, RaftClient};
 use yakt::quorum::Quorum;
 use yakt::security::ConnectionSecurity;
@@ -177,11 +176,8 @@ fn run_shell(line: &str) -> bool {
 }
 
 #[test]
+#[ignore = "it needs prlimit"]
 fn file_size_limit_stops_the_node() {
-    if !run_shell("command -v prlimit") {
-        report_skipped("a file that may not grow, for there is no prlimit");
-        return;
-    }
     let directory = tempfile::tempdir().unwrap();
     let acknowledged_offset = assert_exits_on_failure(directory.path(), "trap '' XFSZ;", |child| {
         let limit = format!("prlimit --pid {} --fsize=1024", child.id());
@@ -191,10 +187,9 @@ fn file_size_limit_stops_the_node() {
 }
 
 #[test]
+#[ignore = "it needs root for a mount"]
 fn full_disk_stops_node_without_loss() {
-    let Some(mut disk) = Mount::new("mount -t tmpfs -o size=32m tmpfs $AT") else {
-        return;
-    };
+    let mut disk = Mount::new("mount -t tmpfs -o size=32m tmpfs $AT");
     let directory = disk.path().join("log");
     let acknowledged_offset = assert_exits_on_failure(&directory, "", |_| {
         assert!(disk.run_command("! cat /dev/zero >$AT/ballast"), "32 MiB have no end");
@@ -208,11 +203,10 @@ fn full_disk_stops_node_without_loss() {
 }
 
 #[test]
+#[ignore = "it needs root for a mount"]
 fn read_only_disk_stops_node_without_loss() {
     let ext4 = "truncate -s 32M $DISK && mkfs.ext4 -q $DISK && mount -o loop $DISK $AT";
-    let Some(mut disk) = Mount::new(ext4) else {
-        return;
-    };
+    let mut disk = Mount::new(ext4);
     let directory = disk.path().join("log");
     // What ext4 does by itself after an error of its device. No sync may be under way meanwhile: to one
     // that is, ext4 may say that all went well (`docs/reliability.md`).

@@ -2,7 +2,7 @@
 //!
 //! The rows are generated from Kafka's message schemas. To add an API, add a row without fields, then run
 //! `scripts/setup` and
-//! `UPDATE_EXPECT=1 YAKT_KAFKA_SCHEMAS=$PWD/target/compat/schemas cargo test --lib message_schemas`.
+//! `UPDATE_EXPECT=1 YAKT_KAFKA_SCHEMAS=$PWD/target/compat/schemas cargo test --lib message_schemas -- --ignored`.
 
 use super::MessageSchema;
 use super::field_constructors::*;

@@ -1,10 +1,9 @@
 //! Generates the tables of `request_bodies.rs` and `response_bodies.rs` from the schema files that Kafka's own
 //! classes are generated from (`common/message/*.json` in the `kafka-clients` jar), and compares them.
-//! `scripts/setup` unpacks the files; without `YAKT_KAFKA_SCHEMAS` the test compares nothing and reports that.
+//! `scripts/setup` unpacks the files, and `YAKT_KAFKA_SCHEMAS` names their folder.
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::Write as _;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
@@ -17,13 +16,9 @@ use crate::ids::ApiKey;
 const SCHEMAS_ENV_VAR: &str = "YAKT_KAFKA_SCHEMAS";
 
 #[test]
+#[ignore = "it needs Kafka's schemas from scripts/setup"]
 fn schema_tables_match_kafka() {
-    let Ok(folder) = std::env::var(SCHEMAS_ENV_VAR) else {
-        // The test harness captures `eprintln!`.
-        let reason = "the comparison of message schemas";
-        writeln!(std::io::stderr(), "skipped: {reason}, because {SCHEMAS_ENV_VAR} is not set").ok();
-        return;
-    };
+    let folder = std::env::var(SCHEMAS_ENV_VAR).expect(SCHEMAS_ENV_VAR);
     let folder = Path::new(&folder).join("message");
     // The oldest supported versions need no `since`. Newer versions than the supported ones do no harm.
     assert_schema_file(

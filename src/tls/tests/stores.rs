@@ -101,10 +101,8 @@ const PASSWORD: (&str, &str) = ("ssl.keystore.password", "secret");
 const KEY_PASSWORD: (&str, &str) = ("ssl.key.password", "hush");
 
 #[test]
+#[ignore = "it needs openssl"]
 fn all_pem_key_formats_are_loaded() {
-    if lacks_program(&["openssl"]) {
-        return;
-    }
     for (kind, key_command) in [
         (&["-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256"][..], "ec"),
         (&["-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048"], "rsa"),
@@ -142,10 +140,8 @@ fn all_pem_key_formats_are_loaded() {
 }
 
 #[test]
+#[ignore = "it needs openssl"]
 fn inline_pem_in_configuration_is_loaded() {
-    if lacks_program(&["openssl"]) {
-        return;
-    }
     let fixture = StoreFixture::new(&["-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-384"]);
     let key = String::from_utf8(fixture.key.clone()).unwrap();
     for line_end in ["\n", " ", "\\n", "\\n\n", ""] {
@@ -162,10 +158,8 @@ fn inline_pem_in_configuration_is_loaded() {
 }
 
 #[test]
+#[ignore = "it needs openssl and keytool"]
 fn openssl_and_keytool_key_stores_are_loaded() {
-    if lacks_program(&["openssl", "keytool"]) {
-        return;
-    }
     let fixture = StoreFixture::new(&["-algorithm", "RSA", "-pkeyopt", "rsa_keygen_bits:2048"]);
     let mut stores = vec![
         fixture.pkcs12_store("openssl.p12", &[]),
@@ -230,10 +224,8 @@ fn openssl_and_keytool_key_stores_are_loaded() {
 }
 
 #[test]
+#[ignore = "it needs openssl and keytool"]
 fn openssl_and_keytool_trust_stores_are_loaded() {
-    if lacks_program(&["openssl", "keytool"]) {
-        return;
-    }
     let fixture = StoreFixture::new(&["-algorithm", "EC", "-pkeyopt", "ec_paramgen_curve:P-256"]);
     let server = load_node_tls(&fixture.combined_pem(), &fixture.trust_store, &[]).unwrap();
     let check = |store: &str, password: Option<&str>| {

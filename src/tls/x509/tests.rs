@@ -1,5 +1,4 @@
 use rustls::pki_types::pem::PemObject;
-use testkit::host::lacks_program;
 
 use super::*;
 use crate::tls::testing::run_openssl;
@@ -16,10 +15,8 @@ fn generate_certificate(subject: &str) -> CertificateInfo {
 
 /// Each as Java 17 writes it.
 #[test]
+#[ignore = "it needs openssl"]
 fn subject_format_matches_java() {
-    if lacks_program(&["openssl"]) {
-        return;
-    }
     for (subject, expected) in [
         (
             "/C=DE/ST=Bayern/L=Ort/O=Acme/OU=ops/CN=kafka1",

@@ -43,10 +43,9 @@ async fn change_one_config(node: &mut Node, decider: &mut Decider) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "it needs root for a mount"]
 async fn history_gives_way_before_the_disk_is_full() {
-    let Some(disk) = Mount::new("mount -t tmpfs -o size=200m tmpfs $AT") else {
-        return;
-    };
+    let disk = Mount::new("mount -t tmpfs -o size=200m tmpfs $AT");
     let mut settings = standalone_settings(&disk.path().join("log"));
     // The size of the log triggers no snapshot, and raft retains all entries of this test.
     settings.metadata_log_max_record_bytes_between_snapshots = 1 << 30;
@@ -87,10 +86,9 @@ async fn history_gives_way_before_the_disk_is_full() {
 }
 
 #[tokio::test]
+#[ignore = "it needs root for a mount"]
 async fn node_starts_on_a_full_disk_with_its_reserve() {
-    let Some(mut disk) = Mount::new("mount -t tmpfs -o size=100m tmpfs $AT") else {
-        return;
-    };
+    let mut disk = Mount::new("mount -t tmpfs -o size=100m tmpfs $AT");
     let directory = tempfile::tempdir().unwrap();
     let config = format!("log.dirs={}", disk.path().join("data").display());
     let node = start_standalone(directory.path(), "info", &config);
@@ -111,8 +109,8 @@ struct DamagedOnFullDisk {
 
 impl DamagedOnFullDisk {
     /// `is_recovered`: the log begins at the snapshot, as after `yakt recover`.
-    async fn start(is_recovered: bool) -> Option<Self> {
-        let mut disk = Mount::new("mount -t tmpfs -o size=100m tmpfs $AT")?;
+    async fn start(is_recovered: bool) -> Self {
+        let mut disk = Mount::new("mount -t tmpfs -o size=100m tmpfs $AT");
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         // `yakt dump` connects to the port that the node advertises. A write of the log would end the node, so it writes none
@@ -141,7 +139,7 @@ impl DamagedOnFullDisk {
         let damage = format!("printf damaged | dd of={snapshot} bs=1 seek=200 conv=notrunc");
         assert!(disk.run_command(&damage));
         assert!(disk.run_command("! cat /dev/zero >$AT/other"), "100 MiB have no end");
-        Some(Self { node, directory, config, _disk: disk })
+        Self { node, directory, config, _disk: disk }
     }
 
     fn assert_state_after_restart(self) {
@@ -154,8 +152,9 @@ impl DamagedOnFullDisk {
 }
 
 #[tokio::test]
+#[ignore = "it needs root for a mount"]
 async fn log_before_the_only_snapshot_stays_on_a_full_disk() {
-    let Some(setup) = DamagedOnFullDisk::start(false).await else { return };
+    let setup = DamagedOnFullDisk::start(false).await;
     // Log retention checks a nearly full disk ten times a second.
     tokio::time::sleep(Duration::from_secs(2)).await;
     setup.assert_state_after_restart();
@@ -163,8 +162,9 @@ async fn log_before_the_only_snapshot_stays_on_a_full_disk() {
 
 /// The node has no other intact copy than its memory, and writes the replacement into the space of its reserve.
 #[tokio::test]
+#[ignore = "it needs root for a mount"]
 async fn damaged_snapshot_is_replaced_on_a_full_disk() {
-    let Some(setup) = DamagedOnFullDisk::start(true).await else { return };
+    let setup = DamagedOnFullDisk::start(true).await;
     let dump = || {
         yakt_command(setup.directory.path(), &["dump", setup.node.kafka_address()])
             .output()

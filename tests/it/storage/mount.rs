@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
 use tempfile::TempDir;
-use testkit::host::report_skipped;
 
 /// A file system that other processes do not see.
 pub(super) struct Mount {
@@ -16,18 +15,14 @@ pub(super) struct Mount {
 }
 
 impl Mount {
-    /// Mounts with a line of shell; `$AT` is the mount point, `$DISK` a file that may be the disk. Prints a message and
-    /// returns `None` if mounting is not possible.
-    pub(super) fn new(line: &str) -> Option<Self> {
+    /// Mounts with a line of shell; `$AT` is the mount point, `$DISK` a file that may be the disk.
+    pub(super) fn new(line: &str) -> Self {
         // A user other than root can be root in its own user namespace.
         let mounted_disk = ["-m", "-Urm"].iter().find_map(|namespaces| {
             let mut mount = Self::spawn_shell(namespaces)?;
             mount.run_command(line).then_some(mount)
         });
-        if mounted_disk.is_none() {
-            report_skipped(&format!("a disk of its own, for this cannot be done here: {line}"));
-        }
-        mounted_disk
+        mounted_disk.unwrap_or_else(|| panic!("this host does not allow: {line}"))
     }
 
     fn spawn_shell(namespaces: &str) -> Option<Self> {
