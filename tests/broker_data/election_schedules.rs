@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use yakt::time_and_random::RandomSource;
 
-use super::cluster::{Cluster, Defect, Variant};
+use super::cluster::{Cluster, Defect, SESSION_TIMEOUT_MS, Variant};
 use super::election_checks::{ElectionCounts, LossPattern};
 use super::file_changes::FileChange;
 use super::schedule::{FOR_EVER_MS, Fault, FaultEvent, Schedule, Target};
@@ -104,6 +104,11 @@ impl Schedule {
             };
             at_ms += random.below(SUCCESSOR_GAP_MS) as i64;
             self.events.push(fault_event((at_ms, fault, broker, Target::Broker, duration_ms)));
+            if brokers.len() == 2 && random.below(3) != 0 {
+                // The first broker misses a retention, and the records that are written after its session.
+                self.events.push(fault_event((at_ms, Fault::Retention, 0, Target::Broker, 0)));
+                at_ms += SESSION_TIMEOUT_MS;
+            }
         }
         at_ms += random.below(SETTING_DELAY_MS_MAX) as i64;
         self.events.push(fault_event((at_ms, Fault::UncleanSetting, 0, Target::Broker, 0)));

@@ -72,6 +72,10 @@ fn kafkas_choice_is_the_first_replica_at_the_check_and_not_the_first_to_start() 
 fn broker_that_returns_before_the_check_keeps_its_records() {
     for (running, returning) in [(2, 1), (1, 2), (1, 3)] {
         with_each_switch(|mut outage, switch_on| {
+            // Without ELR the last leader is in the ISR, so Kafka reads the setting when it registers.
+            if outage.view().is_in_sync(BrokerId(returning)) {
+                return;
+            }
             outage.start(running, SHORT);
             switch_on(&mut outage);
             outage.register(returning, directory_id(returning), true);
