@@ -56,9 +56,9 @@ impl UncleanSince {
         };
         let history = ctx.soft_state.replica_logs.as_ref().map(|logs| &*logs.history);
         let lost_at = history.and_then(|history| history.leader_lost_at(partition));
-        let lost_at = lost_at.unwrap_or_else(|| stored.stamp().offset);
         let changed_at = last_change(ctx, history, stored.topic_name());
-        let Some(changed_at) = changed_at.filter(|offset| *offset > lost_at) else {
+        // If the start of the outage is not known, any change may be later.
+        let Some(changed_at) = changed_at.filter(|offset| Some(*offset) > lost_at) else {
             return Self::LeaderLoss;
         };
 
