@@ -159,6 +159,8 @@ impl Cluster {
                 self.find_erased_copy(&election, current_choice.map_or(leader, |it| it.broker)),
             );
         }
+        // A failure shows the first finding, and a lost record matters more than a tie.
+        findings.sort_by_key(|(invariant, _)| *invariant == Invariant::TieGoesToKafka);
         for (invariant, finding) in findings {
             let text = self.describe_election(&election, elected, &finding);
             self.checks.violations.push((invariant, text));

@@ -41,8 +41,10 @@ const SUCCESSOR_GAP_MS: usize = 8_000;
 /// The longest retention time and the longest delay of the operator, in the schedules that have one.
 const RETENTION_MS_MAX: usize = 8_000;
 const OPERATOR_DELAY_MS_MAX: usize = 8_000;
-/// The longest time from the failure of the last broker until unclean elections are switched on.
-const SETTING_DELAY_MS_MAX: usize = 60_000;
+/// The time between the failures of brokers before unclean elections are switched on.
+const FAILURE_GAP_MS: i64 = SESSION_TIMEOUT_MS + 3_000;
+/// The stale replicas return within this time of that outage.
+const RETURN_DELAY_MS_MAX: i64 = 10_000;
 
 /// The kinds of faults, each with its highest weight. A schedule has a third of them.
 const KINDS: [(&[Fault], usize); 12] = [
@@ -94,24 +96,29 @@ impl Schedule {
         let mut at_ms = self.events[0].at_ms;
         self.events.retain(|_| random.below(2) == 0);
         let mut brokers = Vec::from_iter(0..BROKERS_WITH_REPLICAS);
+        let mut add = |at_ms, fault, broker, duration_ms| {
+            self.events.push(fault_event((at_ms, fault, broker, Target::Broker, duration_ms)));
+        };
+        // Records are written between the failures. The first two brokers return in any order.
+        let outage_ms = at_ms + 3 * FAILURE_GAP_MS;
         while !brokers.is_empty() {
             let broker = brokers.remove(random.below(brokers.len()));
-            let fault = pick(&random, &[Fault::Crash, Fault::PowerLoss, Fault::NetworkLoss]);
-            let duration_ms = if brokers.is_empty() {
-                LONG_DURATIONS_MS[0]
-            } else {
-                pick(&random, &DURATIONS_MS[2..])
-            };
-            at_ms += random.below(SUCCESSOR_GAP_MS) as i64;
-            self.events.push(fault_event((at_ms, fault, broker, Target::Broker, duration_ms)));
-            if brokers.len() == 2 && random.below(3) != 0 {
-                // The first broker misses a retention, and the records that are written after its session.
-                self.events.push(fault_event((at_ms, Fault::Retention, 0, Target::Broker, 0)));
-                at_ms += SESSION_TIMEOUT_MS;
+            let fault =
+                pick(&random, &[Fault::Crash, Fault::Crash, Fault::PowerLoss, Fault::NetworkLoss]);
+            let absence_ms =
+                if brokers.is_empty() { LONG_DURATIONS_MS[0] } else { RETURN_DELAY_MS_MAX };
+            add(at_ms, fault, broker, outage_ms - at_ms + random.below(absence_ms as usize) as i64);
+            if random.below(2) == 0 {
+                add(at_ms, Fault::Retention, 0, 0);
             }
+            at_ms += FAILURE_GAP_MS;
         }
-        at_ms += random.below(SETTING_DELAY_MS_MAX) as i64;
-        self.events.push(fault_event((at_ms, Fault::UncleanSetting, 0, Target::Broker, 0)));
+        add(
+            outage_ms + random.below(2 * RETURN_DELAY_MS_MAX as usize) as i64,
+            Fault::UncleanSetting,
+            0,
+            0,
+        );
         self.events.sort_by_key(|event| event.at_ms);
     }
 

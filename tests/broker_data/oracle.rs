@@ -100,7 +100,24 @@ impl Cluster {
         let outage = self.oracle.outages.remove(&key);
         let mut outage = outage.unwrap_or_else(|| self.begin_outage(image_before, &old_partition));
         let is_member = |id| old_view.is_in_sync(id) || old_view.elr().contains(&id);
-        if self.oracle.broker_leaving_elr.is_some_and(is_member) {
+        // Kafka handles the assignment of a replica to an unknown directory like a failed disk.
+        let new_partition = new_view.to_owned();
+        let gets_unknown_directory = |id: &BrokerId| {
+            let assigned = new_partition.directory(*id).filter(|dir| *dir != directory::REPLACED);
+            let known = image_before.broker(*id).zip(assigned);
+            assigned != old_partition.directory(*id)
+                && known.is_some_and(|(broker, dir)| !broker.log_dirs.contains(&dir))
+        };
+        let reports_failed_directory = |id: &BrokerId| {
+            let failed = self.brokers[id.0 as usize].disk.failed_directories();
+            is_acceptable(image_before, &old_partition, *id)
+                && old_partition.directory(*id).is_some_and(|dir| failed.contains(&dir))
+        };
+        if self.oracle.broker_leaving_elr.is_some_and(is_member)
+            || old_partition.replicas.iter().any(reports_failed_directory)
+            || new_view.leader().is_none()
+                && new_partition.replicas.iter().any(gets_unknown_directory)
+        {
             outage.setting = SettingState::Read;
         }
         if new_view.leader().is_none() {

@@ -1,6 +1,6 @@
 //! An operator switches `unclean.leader.election.enable` on. For a partition that is already
 //! offline, Kafka reads the setting at its next periodic check, at the next unfencing of any broker,
-//! or when it changes the partition's ISR or ELR.
+//! or when a member of the ISR or ELR restarts, or the directory of a replica fails.
 
 use yakt::api::erase;
 use yakt::controller::quorum_controller::ControllerEvent;

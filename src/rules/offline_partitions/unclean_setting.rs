@@ -1,8 +1,8 @@
 //! Since when `unclean.leader.election.enable` applies to a partition without a leader.
 //!
 //! Kafka elects no leader when the setting changes. It reads the setting at its next periodic check,
-//! when it unfences any broker, or when it changes the partition's ISR or ELR. It then elects the
-//! first replica of the assignment that runs (`ReplicationControlManager`, 4.4.0).
+//! when it unfences any broker, or when it handles a further fault of the partition. It then elects
+//! the first replica of the assignment that runs (`ReplicationControlManager`, 4.4.0).
 //!
 //! YAKt also looks at offline partitions whenever a broker reports a log. An election at such a
 //! moment could erase the records of a broker that is about to return, and that Kafka would elect.
