@@ -29,6 +29,7 @@ mod connections;
 mod csv_format;
 mod site_check;
 mod size_measurement;
+mod turn_queue;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -8,9 +8,10 @@
 mod shared_reader;
 
 use std::convert::Infallible;
-use std::future;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{future, mem};
 
 use axum::Extension;
 use axum::body::Body;
@@ -24,6 +25,7 @@ use tokio::sync::watch as watch_channel;
 use tokio::time::{Instant, timeout_at};
 
 use super::change_filter::ChangeFilter;
+use super::committed_log::CommittedLog;
 use super::node_lag::{self, LEADER_TIMEOUT, NodeLag};
 use super::previous_values::PreviousValues;
 use super::state_at::PastStates;
@@ -115,12 +117,14 @@ pub(crate) async fn get_watch_stream(
         filter: query.filter,
         should_fold_entries: folds,
         has_exact_ids,
-        previous_values: (has_before == Some(true)).then(|| PreviousValues {
-            context,
-            past_states,
-            published_image: Some(state.image.clone()),
-            last_built_offset: None,
-            should_fold_entries: folds,
+        previous_values: (has_before == Some(true)).then(|| {
+            Box::new(PreviousValues {
+                context,
+                past_states,
+                published_image: Some(state.image.clone()),
+                last_built_offset: None,
+                should_fold_entries: folds,
+            })
         }),
         last_quorum_update,
         min_update_offset: end,
@@ -128,7 +132,7 @@ pub(crate) async fn get_watch_stream(
         heartbeat_interval: HEARTBEAT_INTERVAL,
         next_heartbeat: Instant::now() + HEARTBEAT_INTERVAL,
     });
-    let change_events = stream::unfold(watcher, async |watcher| {
+    let change_events = stream::unfold(watcher.map(Box::new), async |watcher| {
         let mut watcher = watcher?;
         watcher.next_event().await.map(|next_event| (next_event, Some(watcher)))
     });
@@ -224,7 +228,7 @@ struct Watcher {
     should_fold_entries: bool,
     has_exact_ids: bool,
     /// `None`: the client wants no old values.
-    previous_values: Option<PreviousValues>,
+    previous_values: Option<Box<PreviousValues>>,
     /// The last state of the quorum that was sent.
     last_quorum_update: QuorumUpdate,
     /// Updates that end before this offset are older than the client's position.
@@ -240,6 +244,7 @@ impl Watcher {
     /// The next event, as soon as there is one. `None`: the stream ends.
     async fn next_event(&mut self) -> Option<Bytes> {
         let mut is_heartbeat_due = false;
+        let mut has_turn = false;
         let next_event = loop {
             let update = self
                 .updates
@@ -271,30 +276,11 @@ impl Watcher {
             if let Some(log) = &update.log
                 && self.next_offset < update.end_offset
             {
-                let (text, end) = match &mut self.previous_values {
-                    Some(previous_values) => {
-                        self.reader
-                            .render_with_old_values(
-                                self.next_offset,
-                                log,
-                                &self.filter,
-                                previous_values,
-                                &ids,
-                            )
-                            .await?
-                    }
-                    None => {
-                        self.reader
-                            .render_next_part(
-                                self.next_offset,
-                                log,
-                                &self.filter,
-                                self.should_fold_entries,
-                                &ids,
-                            )
-                            .await?
-                    }
-                };
+                if !mem::take(&mut has_turn) {
+                    self.reader.turns.wait_for_turn().await;
+                }
+                // A waiting stream does not keep the memory of this future.
+                let (text, end) = Box::pin(self.render_next_part(log, &ids)).await?;
                 // This part may have been read for a client with a newer state.
                 (self.next_offset, self.min_update_offset) = (end, end);
                 if !text.is_empty() {
@@ -309,13 +295,28 @@ impl Watcher {
             }
             drop((update, ids));
             // A leader writes regularly, but the client does not see what the filter removes.
-            match timeout_at(self.next_heartbeat, self.updates.changed()).await {
+            let change = timeout_at(self.next_heartbeat, self.updates.changed());
+            match self.reader.turns.resume_in_turn(pin!(change)).await {
                 Ok(change_result) => change_result.ok()?,
                 Err(_) => is_heartbeat_due = true,
             }
+            has_turn = true;
         };
         self.next_heartbeat = Instant::now() + self.heartbeat_interval;
         Some(next_event)
+    }
+
+    /// The text for the next part of the log, and where that part ends.
+    async fn render_next_part(
+        &mut self,
+        log: &Arc<CommittedLog>,
+        ids: &EventIds,
+    ) -> Option<(Bytes, Offset)> {
+        let (reader, from, filter) = (&self.reader, self.next_offset, &self.filter);
+        match &mut self.previous_values {
+            Some(values) => reader.render_with_old_values(from, log, filter, values, ids).await,
+            None => reader.render_next_part(from, log, filter, self.should_fold_entries, ids).await,
+        }
     }
 }
 

@@ -72,7 +72,7 @@ async fn answer_poll(
     small_kinds: ObjectKinds,
     is_selected: fn(&str) -> bool,
 ) -> Result<Response, HttpError> {
-    scheduler.wait_until_scheduled().await;
+    scheduler.turns().wait_for_turn().await;
     let state = context.current_state();
     let (image, now) = (state.image.clone(), context.clock.now());
     let mut response =

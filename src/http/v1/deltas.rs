@@ -21,7 +21,7 @@ use axum::extract::{Extension, Query, State};
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use utoipa::ToSchema;
 
 use crate::feed::PublishedState;
@@ -282,7 +282,7 @@ pub(crate) async fn get_deltas(
     let compute_page = |image| compute_delta_page(&scheduler, image, cursor, kinds, limit);
     if let Some(past) = requested_state.past_state() {
         // A past state does not change.
-        scheduler.wait_until_scheduled().await;
+        scheduler.turns().wait_for_turn().await;
         let (image, page) = compute_page(past.image.clone()).await?;
         return Ok(past.keep_until_sent(stream_page(&context, &scheduler, image, page)));
     }
@@ -311,27 +311,25 @@ async fn wait_for_changes<F: Future<Output = Result<(Image, DeltaPage), HttpErro
     wait: Duration,
     compute_page: impl Fn(Image) -> F,
 ) -> Result<(Image, DeltaPage), HttpError> {
-    let mut timeout = pin!(tokio::time::sleep(wait));
+    let deadline = Instant::now() + wait;
     // `None`: the next page is the response, even if it is empty.
     let mut subscription = (!wait.is_zero()).then(|| scheduler.subscribe(published, kinds));
+    scheduler.turns().wait_for_turn().await;
     loop {
-        scheduler.wait_until_scheduled().await;
         subscription.iter_mut().for_each(watch::Receiver::mark_unchanged);
-        let image = published.borrow().image.clone();
-        let (image, page) = compute_page(image).await?;
-        let is_empty = page.is_empty();
-        let Some(changes) = subscription.as_mut().filter(|_| is_empty) else {
-            return Ok((image, page));
+        // A waiting poll keeps neither the copy of the image nor the memory of the search.
+        let search = {
+            let image = published.borrow().image.clone();
+            Box::pin(compute_page(image))
         };
-        // The copy is not kept while nothing changes.
-        drop(image);
-        let keeps_waiting = tokio::select! {
-            biased;
-            () = &mut timeout => false,
-            // When the node stops, the response has what is known by then.
-            result = changes.changed() => result.is_ok(),
+        let changes = match (search.await?, &mut subscription) {
+            ((_, page), Some(changes)) if page.is_empty() => changes,
+            (result, _) => return Ok(result),
         };
-        if !keeps_waiting {
+        let change = timeout_at(deadline, changes.changed());
+        let result = scheduler.turns().resume_in_turn(pin!(change)).await;
+        // When the node stops, the response has what is known by then.
+        if !matches!(result, Ok(Ok(()))) || Instant::now() >= deadline {
             subscription = None;
         }
     }

@@ -1,6 +1,6 @@
 //! Shared by all streams of changes: one read of the log, and one text for all clients with the same filter.
-//! A commit wakes a single task, however many streams there are. With more streams it pauses longer, so that
-//! they do not slow down writes.
+//! A commit wakes a single task, however many streams there are. The streams take turns, and with more of
+//! them the task pauses longer, so that they do not slow down writes.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -20,6 +20,7 @@ use crate::http::history::change_filter::ChangeFilter;
 use crate::http::history::committed_log::CommittedLog;
 use crate::http::history::previous_values::PreviousValues;
 use crate::http::legacy::endpoints::quorum_role;
+use crate::http::turn_queue::TurnQueue;
 use crate::http::v1::deltas::cursor::CursorWriter;
 use crate::ids::Offset;
 use crate::image::Image;
@@ -82,6 +83,8 @@ impl From<&PublishedState> for WatchUpdate {
 pub(in crate::http) struct SharedLogReader {
     updates: Arc<OnceLock<watch_channel::Receiver<Arc<WatchUpdate>>>>,
     latest_part: Arc<Mutex<RenderedLogPart>>,
+    /// The queue in which streams take turns.
+    pub(super) turns: TurnQueue,
 }
 
 /// A part of the log, and the texts that describe it.
@@ -128,7 +131,10 @@ impl SharedLogReader {
                 let _ = self.latest_part.lock().await.read_part(previous_end, log).await;
             }
             update_sender.send_replace(Arc::new(update));
-            tokio::time::sleep(read_interval(subscribers)).await;
+            let pause = tokio::time::sleep(read_interval(subscribers));
+            // All streams get this part before the next one replaces it.
+            self.turns.wait_for_turn().await;
+            pause.await;
         }
     }
 

@@ -3,22 +3,22 @@
 //! - Polls take turns, and the HTTP thread serves its other requests between any two turns. A turn is one
 //!   short search, or one piece of a long response.
 //! - Long searches run on a thread of low priority, one after the other.
-//! - A commit wakes one task for each combination of kinds that polls wait for, not each poll. That task wakes
-//!   its polls if an object of these kinds has changed.
+//! - A commit wakes one task for each combination of kinds that polls wait for, not each poll. That task queues
+//!   its polls for a turn if an object of these kinds has changed.
 //! - Polls share the JSON of recent changes.
 
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 
 use axum::body::Body;
 use axum::response::Response;
 use futures::{StreamExt, stream};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::watch;
 
 use crate::controller::large_reads::LargeReadQueue;
 use crate::environment::spawn;
 use crate::feed::PublishedState;
-use crate::http::connections::CONNECTIONS_MAX;
 use crate::http::response::HttpError;
+use crate::http::turn_queue::TurnQueue;
 use crate::http::v1::deltas::json_cache::JsonCache;
 use crate::ids::Offset;
 use crate::image::{Image, ObjectKinds};
@@ -34,8 +34,7 @@ const BYTES_PER_TURN: usize = 32 * 1024;
 pub(crate) struct PollScheduler(Arc<SchedulerState>);
 
 struct SchedulerState {
-    /// The requests for a turn. The first one starts the task that grants them.
-    permit_requests: OnceLock<mpsc::Sender<oneshot::Sender<()>>>,
+    turns: TurnQueue,
     long_search_queue: LargeReadQueue,
     /// One for each combination of kinds that has subscribers.
     notifiers: Mutex<Vec<(ObjectKinds, watch::Sender<()>)>>,
@@ -46,7 +45,7 @@ struct SchedulerState {
 impl Default for PollScheduler {
     fn default() -> Self {
         Self(Arc::new(SchedulerState {
-            permit_requests: OnceLock::new(),
+            turns: TurnQueue::default(),
             long_search_queue: LargeReadQueue::new("http-polls"),
             notifiers: Mutex::default(),
             deltas_cache: Arc::default(),
@@ -66,17 +65,9 @@ impl PollScheduler {
         Arc::clone(&self.0.records_cache)
     }
 
-    /// Returns when all earlier polls have had their turn. The turn ends when the caller waits again.
-    pub(in crate::http) async fn wait_until_scheduled(&self) {
-        let turn_requests = self.0.permit_requests.get_or_init(|| {
-            let (sender, receiver) = mpsc::channel(CONNECTIONS_MAX);
-            spawn(resume_waiting_polls(receiver));
-            sender
-        });
-        let (grant, grant_receiver) = oneshot::channel();
-        // Both fail only if the runtime stops.
-        let _ = turn_requests.send(grant).await;
-        let _ = grant_receiver.await;
+    /// The queue in which polls take turns.
+    pub(in crate::http) fn turns(&self) -> &TurnQueue {
+        &self.0.turns
     }
 
     /// Runs a search: at once if it is short, otherwise in the queue of long searches.
@@ -99,7 +90,7 @@ impl PollScheduler {
                 start,
                 |(mut chunks, scheduler, mut bytes)| async move {
                     if bytes >= BYTES_PER_TURN {
-                        scheduler.wait_until_scheduled().await;
+                        scheduler.turns().wait_for_turn().await;
                         bytes = 0;
                     }
                     let chunk = chunks.next().await?;
@@ -172,45 +163,10 @@ impl ImagePosition {
     }
 }
 
-/// A poll holds nothing during its turn, so one whose client does not read cannot block the others.
-async fn resume_waiting_polls(mut turn_requests: mpsc::Receiver<oneshot::Sender<()>>) {
-    while let Some(grant) = turn_requests.recv().await {
-        // This fails if the client has gone.
-        let _ = grant.send(());
-        // The runtime runs the other tasks and checks the sockets before it continues here.
-        tokio::task::yield_now().await;
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-
     use super::*;
     use crate::rules::test_cluster::TestCluster;
-
-    #[tokio::test]
-    async fn many_polls_do_not_starve_other_tasks() {
-        let (scheduler, turn_count) = (PollScheduler::default(), Arc::new(AtomicUsize::new(0)));
-        for _ in 0..1_000 {
-            let (scheduler, turn_count) = (scheduler.clone(), Arc::clone(&turn_count));
-            tokio::spawn(async move {
-                scheduler.wait_until_scheduled().await;
-                turn_count.fetch_add(1, Relaxed);
-            });
-        }
-        let other_task = tokio::spawn(async move {
-            let (mut previous_count, mut longest_wait) = (turn_count.load(Relaxed), 0);
-            while previous_count < 1_000 {
-                tokio::task::yield_now().await;
-                let current_count = turn_count.load(Relaxed);
-                longest_wait = longest_wait.max(current_count - previous_count);
-                previous_count = current_count;
-            }
-            longest_wait
-        });
-        assert!((1..=3).contains(&other_task.await.expect("the task ends")));
-    }
 
     #[tokio::test]
     async fn long_searches_run_on_another_thread_and_are_never_rejected() {
