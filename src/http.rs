@@ -27,6 +27,7 @@ mod response;
 mod connection_activity;
 mod connections;
 mod csv_format;
+mod deferred_response;
 mod site_check;
 mod size_measurement;
 mod turn_queue;
@@ -35,12 +36,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Context;
+use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::StatusCode;
+use axum::http::{Extensions, StatusCode};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post, put};
-use axum::{Extension, Router};
+use futures::FutureExt;
 use tokio::runtime::{self, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -399,18 +401,18 @@ fn build_router(
     let document = Arc::new(openapi::openapi_document(&routes));
     let authenticator = Arc::new(HttpAuthenticator::new(token_validator));
     for route in routes {
-        let check = route.query_check();
+        let check = Arc::new(route.query_check());
         let Route { paths, handler, access, .. } = route;
         // The access check comes before the check of the query.
         let handler = handler.route_layer(middleware::from_fn_with_state(
             check,
             QueryCheck::reject_unsupported_params,
         ));
-        let layer = AuthLayer {
+        let layer = Arc::new(AuthLayer {
             context: context.clone(),
             authenticator: Arc::clone(&authenticator),
             access,
-        };
+        });
         let handler = match access {
             Nothing => handler,
             _ => handler.route_layer(middleware::from_fn_with_state(layer, AuthLayer::authorize)),
@@ -419,6 +421,9 @@ fn build_router(
             router = router.route(path, handler.clone());
         }
     }
+    let mut extensions = shared_extensions(&context);
+    extensions.insert(document);
+    let shared = Arc::new(RouterShared { context: context.clone(), extensions });
     router
         .fallback(async |request: Request| {
             HttpError::not_found(format!("There is no {}.", request.uri().path()))
@@ -427,43 +432,62 @@ fn build_router(
             let text = format!("{} does not take {}.", request.uri().path(), request.method());
             HttpError::new(StatusCode::METHOD_NOT_ALLOWED, text)
         })
-        .layer(middleware::from_fn_with_state(context.clone(), request_middleware))
-        .layer(Extension(document))
-        .layer(Extension(broker_configs::BrokerFileCache::new(&context.settings)))
-        .layer(Extension(size_measurement::SizeCache::new(&context.settings)))
-        .layer(Extension(history::watch_stream::SharedLogReader::default()))
-        .layer(Extension(history::state_at::PastStates::new(&context)))
-        .layer(Extension(history::work_queue::ListQueue::default()))
-        .layer(Extension(v1::list_topics::SharedPolicyCache::default()))
-        .layer(Extension(history::audit_trail::SearchQueue::default()))
-        .layer(Extension(v1::deltas::poll_scheduler::PollScheduler::default()))
-        .layer(Extension(history::log_index::LogIndex::default()))
-        .layer(Extension(history::change_histogram::TimelineCounter::default()))
-        .layer(Extension(Arc::clone(&context.settings)))
-        .layer(Extension(Arc::new(metrics_page::Rates::default())))
+        .layer(middleware::from_fn_with_state(shared, |State(shared), request, next_handler| {
+            // The box is freed before a deferred response waits.
+            Box::pin(request_middleware(shared, request, next_handler))
+                .then(deferred_response::resolve)
+        }))
         .with_state(context)
+}
+
+/// What all requests of a router share.
+struct RouterShared {
+    context: HttpContext,
+    extensions: Extensions,
+}
+
+/// The caches and queues of the handlers. They have no layers of their own, because axum clones all
+/// inner layers at each layer of each request.
+fn shared_extensions(context: &HttpContext) -> Extensions {
+    let mut extensions = Extensions::new();
+    extensions.insert(broker_configs::BrokerFileCache::new(&context.settings));
+    extensions.insert(size_measurement::SizeCache::new(&context.settings));
+    extensions.insert(history::watch_stream::SharedLogReader::default());
+    extensions.insert(history::state_at::PastStates::new(context));
+    extensions.insert(history::work_queue::ListQueue::default());
+    extensions.insert(v1::list_topics::SharedPolicyCache::default());
+    extensions.insert(history::audit_trail::SearchQueue::default());
+    extensions.insert(v1::deltas::poll_scheduler::PollScheduler::default());
+    extensions.insert(history::log_index::LogIndex::default());
+    extensions.insert(history::change_histogram::TimelineCounter::default());
+    extensions.insert(Arc::clone(&context.settings));
+    extensions.insert(Arc::new(metrics_page::Rates::default()));
+    extensions
 }
 
 /// Runs for every request: refuses pages of other sites, waits for the leader if `consistent=true`, and adds
 /// the headers that name the state of the response.
 async fn request_middleware(
-    State(context): State<HttpContext>,
-    request: Request,
+    shared: Arc<RouterShared>,
+    mut request: Request,
     next_handler: Next,
 ) -> Response {
+    let context = &shared.context;
+    request.extensions_mut().extend(shared.extensions.clone());
     // If a response names no state, the state before the request counts, so that a client that continues from
     // there misses nothing.
     let stamp = response::end_stamp(&context.current_state().image);
     let query = request.uri().query().unwrap_or_default();
     let consistency_result = site_check::reject_cross_site_request(&request)
         .map(|()| unsupported_query_params::is_consistent_read_requested(query));
-    let response = match catch_up_if_consistent(&context, consistency_result).await {
+    let response = match catch_up_if_consistent(context, consistency_result).await {
         Ok(()) => next_handler.run(request).await,
         Err(error) => error.into_response(),
     };
-    let (mut parts, body) = response.into_parts();
-    response::set_state_headers(&mut parts.headers, stamp);
-    Response::from_parts(parts, body)
+    deferred_response::map(response, move |mut response| {
+        response::set_state_headers(response.headers_mut(), stamp);
+        response
+    })
 }
 
 async fn catch_up_if_consistent(
@@ -568,7 +592,7 @@ pub async fn start(
         let router =
             metrics_router.as_ref().filter(|_| index >= api_listener_count).unwrap_or(&router);
         let security = if listener.is_tls { security.clone() } else { ListenerSecurity::default() };
-        let acceptor = HttpAcceptor { listener, security, router: router.clone() };
+        let acceptor = Arc::new(HttpAcceptor { listener, security, router: router.clone() });
         // The socket belongs to the runtime that serves it.
         let listen_task = worker.spawn(async move { port.listen() });
         let socket = listen_task.await.context("the HTTP thread ended")??;

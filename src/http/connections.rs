@@ -18,6 +18,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::Request;
 use axum::response::Response;
+use futures::FutureExt;
 use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
@@ -68,7 +69,6 @@ pub(super) struct ShortConnection;
 pub(super) struct ShutdownSignal(pub(super) watch::Receiver<bool>);
 
 /// A listener, with its security settings and its router.
-#[derive(Clone)]
 pub(super) struct HttpAcceptor {
     /// Its configuration.
     pub(super) listener: HttpListener,
@@ -87,7 +87,7 @@ pub(super) fn connections_max(listener_count: usize) -> usize {
 /// Accepts and serves connections until `stop` turns true, then waits for running responses.
 pub(super) async fn serve_connections(
     socket: TcpListener,
-    acceptor: HttpAcceptor,
+    acceptor: Arc<HttpAcceptor>,
     connections_max: usize,
     mut stop: watch::Receiver<bool>,
 ) {
@@ -143,7 +143,7 @@ async fn serve_connection(
     peer: SocketAddr,
     short_connection: Option<ShortConnection>,
     activity: Arc<ConnectionActivity>,
-    acceptor: HttpAcceptor,
+    acceptor: Arc<HttpAcceptor>,
     mut stop: watch::Receiver<bool>,
 ) {
     // The bytes of a TLS handshake are seen only here. A new socket can count as readable without any.
@@ -154,15 +154,14 @@ async fn serve_connection(
         () = wait_for_stop(&mut stop) => return,
     }
     activity.note_read();
-    let HttpAcceptor { listener, security, router } = acceptor;
     let connection_info = Arc::new(ConnectionInfo {
-        listener,
+        listener: acceptor.listener.clone(),
         client_host: peer.ip().to_canonical().to_string(),
         certificate_principal: OnceLock::new(),
     });
     let info_for_handshake = Arc::clone(&connection_info);
     let shutdown = ShutdownSignal(stop.clone());
-    let router = TowerToHyperService::new(router);
+    let router = TowerToHyperService::new(acceptor.router.clone());
     let request_activity = Arc::clone(&activity);
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(Arc::clone(&connection_info));
@@ -171,22 +170,20 @@ async fn serve_connection(
         let response = router.call(request);
         let activity = Arc::clone(&request_activity);
         activity.note_request();
-        async move {
-            let response: Result<Response, Infallible> = response.await;
+        response.inspect(move |response: &Result<Response, Infallible>| {
             // A response of unknown length, such as a watch, is in progress even while it sends nothing.
             if response.as_ref().is_ok_and(|response| response.size_hint().exact().is_some()) {
                 activity.note_response();
             }
-            response
-        }
+        })
     });
     if let Err(error) = sockets::set_stream_options(&stream) {
         tracing::debug!(%peer, %error, "an HTTP connection was closed before its first request");
         return;
     }
     let stream = IdentifiedStream {
-        stream: security.accept(stream),
-        security,
+        stream: acceptor.security.accept(stream),
+        acceptor,
         connection_info: info_for_handshake,
         activity,
     };
@@ -213,7 +210,7 @@ async fn serve_connection(
 /// A connection that stores the principal of the client's certificate after the TLS handshake, and notes its activity.
 struct IdentifiedStream {
     stream: ConnectionStream,
-    security: ListenerSecurity,
+    acceptor: Arc<HttpAcceptor>,
     connection_info: Arc<ConnectionInfo>,
     activity: Arc<ConnectionActivity>,
 }
@@ -224,10 +221,10 @@ impl AsyncRead for IdentifiedStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Self { stream, security, connection_info, activity } = self.get_mut();
+        let Self { stream, acceptor, connection_info, activity } = self.get_mut();
         let read_result = ready!(Pin::new(&mut *stream).poll_read(cx, buffer));
         activity.note_read();
-        if let (Some(tls), Some(certificates)) = (&security.tls, stream.certificates()) {
+        if let (Some(tls), Some(certificates)) = (&acceptor.security.tls, stream.certificates()) {
             connection_info.certificate_principal.get_or_init(|| tls.principal(Some(certificates)));
         }
         Poll::Ready(read_result)
@@ -242,6 +239,20 @@ impl AsyncWrite for IdentifiedStream {
     ) -> Poll<io::Result<usize>> {
         self.activity.note_write();
         Pin::new(&mut self.get_mut().stream).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.activity.note_write();
+        Pin::new(&mut self.get_mut().stream).poll_write_vectored(cx, parts)
+    }
+
+    /// Otherwise hyper copies each body into a buffer of the connection, which never shrinks.
+    fn is_write_vectored(&self) -> bool {
+        true
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -97,10 +97,12 @@ impl BodyStream {
                 chunk.push(b',');
             }
             chunk.extend_from_slice(&element);
-            if chunk.len() >= CHUNK_BYTES
-                && self.0.send(mem::take(&mut chunk).into()).await.is_err()
-            {
-                return;
+            if chunk.len() >= CHUNK_BYTES {
+                let _ = self.0.send(mem::take(&mut chunk).into()).await;
+                // No piece is made ahead, because thousands of responses can wait for their turn.
+                if self.0.reserve().await.is_err() {
+                    return;
+                }
             }
         }
         chunk.extend(suffix);

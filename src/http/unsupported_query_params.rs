@@ -2,11 +2,13 @@
 //! state, would misread the response. Other unknown parameters and values cause a warning.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
+use super::deferred_response;
 use super::history::change_filter::ChangeFilter;
 use super::query_warnings::QueryWarnings;
 use super::response::HttpError;
@@ -33,7 +35,7 @@ pub(super) struct QueryCheck {
 impl QueryCheck {
     /// Refuses such a request before anything is done.
     pub(super) async fn reject_unsupported_params(
-        State(check): State<Self>,
+        State(check): State<Arc<Self>>,
         mut request: Request,
         next_handler: Next,
     ) -> Response {
@@ -46,7 +48,9 @@ impl QueryCheck {
             .filter_map(|(name, value)| check.parameter_warning(&name, &value))
             .for_each(|warning| warnings.add(warning));
         request.extensions_mut().insert(warnings.clone());
-        warnings.add_to_response(next_handler.run(request).await, check.is_v1_route)
+        deferred_response::map(next_handler.run(request).await, move |response| {
+            warnings.add_to_response(response, check.is_v1_route)
+        })
     }
 
     fn parameter_warning(&self, name: &str, value: &str) -> Option<String> {

@@ -163,7 +163,6 @@ pub(crate) fn named_caller(principal: &str, host: &str) -> Caller {
 }
 
 /// Runs before the handler of a route.
-#[derive(Clone)]
 pub(crate) struct AuthLayer {
     pub(crate) context: HttpContext,
     pub(crate) authenticator: Arc<HttpAuthenticator>,
@@ -173,7 +172,7 @@ pub(crate) struct AuthLayer {
 impl AuthLayer {
     /// Identifies the caller, and calls the handler if the caller may use the route.
     pub(crate) async fn authorize(
-        State(layer): State<Self>,
+        State(layer): State<Arc<Self>>,
         request: Request,
         next_handler: Next,
     ) -> Response {

@@ -27,6 +27,7 @@ use utoipa::ToSchema;
 use crate::feed::PublishedState;
 use crate::http::HttpContext;
 use crate::http::connections::ShortConnection;
+use crate::http::deferred_response;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::node_lag::{self, LEADER_TIMEOUT};
 use crate::http::history::offset_or_time::UNIX_SECONDS;
@@ -279,26 +280,30 @@ pub(crate) async fn get_deltas(
         )));
     }
 
-    let compute_page = |image| compute_delta_page(&scheduler, image, cursor, kinds, limit);
     if let Some(past) = requested_state.past_state() {
         // A past state does not change.
         scheduler.turns().wait_for_turn().await;
-        let (image, page) = compute_page(past.image.clone()).await?;
+        let (image, page) =
+            compute_delta_page(&scheduler, past.image.clone(), cursor, kinds, limit).await?;
         return Ok(past.keep_until_sent(stream_page(&context, &scheduler, image, page)));
     }
     let wait = Duration::from_secs(if short_connection.is_some() { 0 } else { wait });
     let wait = wait.min(deadline.saturating_duration_since(Instant::now()));
-    drop(requested_state);
-    let (image, page) =
-        wait_for_changes(&scheduler, &context.published, kinds, wait, compute_page).await?;
-    // The node may have lost its leader during the wait.
-    if page.is_empty()
-        && !wait.is_zero()
-        && let Err(lag) = node_lag::check_is_current(&context).await
-    {
-        lag.warn(&warnings);
-    }
-    Ok(stream_page(&context, &scheduler, image, page))
+    Ok(deferred_response::defer(async move {
+        let compute_page = |image| compute_delta_page(&scheduler, image, cursor, kinds, limit);
+        let (is_empty, response) =
+            wait_for_changes(&scheduler, &context.published, kinds, wait, compute_page).await.map(
+                |(image, page)| (page.is_empty(), stream_page(&context, &scheduler, image, page)),
+            )?;
+        // The node may have lost its leader during the wait.
+        if is_empty
+            && !wait.is_zero()
+            && let Err(lag) = Box::pin(node_lag::check_is_current(&context)).await
+        {
+            lag.warn(&warnings);
+        }
+        Ok::<_, HttpError>(response)
+    }))
 }
 
 /// The result of `compute_page` as soon as it has changes, or when the wait is over. `compute_page` gets a copy
