@@ -587,7 +587,7 @@ pub async fn start(
         _ => router(context, security.token_validator.clone()),
     };
     let worker = Worker::start()?;
-    let connections_max = connections::connections_max(listeners.len());
+    let connection_share = connections::connection_share(listeners.len());
     for (index, (port, listener)) in ports.into_iter().zip(listeners).enumerate() {
         let router =
             metrics_router.as_ref().filter(|_| index >= api_listener_count).unwrap_or(&router);
@@ -600,7 +600,7 @@ pub async fn start(
         tasks.push(worker.spawn(connections::serve_connections(
             socket,
             acceptor,
-            connections_max,
+            connection_share,
             shutdown.clone(),
         )));
     }

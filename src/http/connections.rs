@@ -1,12 +1,14 @@
 //! HTTP connections, with limits for their number, duration and size.
 //!
-//! The listeners share a part of the process's open files, and each has at most [`CONNECTIONS_MAX`]. At its limit a
-//! listener closes its longest idle connection, so that leaked connections keep no health check out. If all have a
-//! request in progress, the next one waits in the backlog.
+//! The listeners share a part of the process's open files, and borrow those that Kafka clients do
+//! not use. Each has at most [`CONNECTIONS_MAX`]. At its limit a listener closes its longest idle
+//! connection, so that leaked connections keep no health check out. If all have a request in
+//! progress, the next one waits in the backlog.
 //!
 //! A connection is closed if it sends no request for [`HEADER_TIMEOUT`], or reads nothing of its response for
 //! [`UNREAD_WAIT_MAX`](sockets::UNREAD_WAIT_MAX). The TLS handshake has to end within the time for the first head.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
@@ -26,7 +28,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::{self, AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::auth::authorization::ConnectionInfo;
@@ -34,11 +36,11 @@ use super::connection_activity::ConnectionActivity;
 use crate::environment::{TcpListener, TcpStream};
 use crate::security::ListenerSecurity;
 use crate::settings::listeners::HttpListener;
-use crate::sockets::open_files::OpenFileBudget;
+use crate::sockets::open_files::{ClientFiles, OpenFileBudget};
 use crate::sockets::{self, ConnectionStream};
 
 /// Maximum number of connections of a listener.
-pub const CONNECTIONS_MAX: usize = 1024;
+pub const CONNECTIONS_MAX: usize = 16_384;
 /// The last connections below the limit, so many or a quarter of it, end after their first response, and their requests do
 /// not wait for changes. So clients that wait for changes do not block health checks.
 const SHORT_CONNECTIONS_MAX: usize = 64;
@@ -78,8 +80,11 @@ pub(super) struct HttpAcceptor {
     pub(super) router: Router,
 }
 
-/// The limit of connections for each of so many listeners.
-pub(super) fn connections_max(listener_count: usize) -> usize {
+/// The connections that are not being closed.
+type OpenConnections = BTreeMap<task::Id, (AbortHandle, Arc<ConnectionActivity>)>;
+
+/// The connections that each of so many listeners can have without borrowed files.
+pub(super) fn connection_share(listener_count: usize) -> usize {
     // One connection may wait for changes, one is short, and one place stays free.
     (OpenFileBudget::of_process().http / listener_count.max(1)).clamp(4, CONNECTIONS_MAX)
 }
@@ -88,14 +93,17 @@ pub(super) fn connections_max(listener_count: usize) -> usize {
 pub(super) async fn serve_connections(
     socket: TcpListener,
     acceptor: Arc<HttpAcceptor>,
-    connections_max: usize,
+    share: usize,
     mut stop: watch::Receiver<bool>,
 ) {
-    let keep_alive_max = connections_max - SHORT_CONNECTIONS_MAX.min(connections_max / 4);
+    let short_connections_max = SHORT_CONNECTIONS_MAX.min(share / 4);
     let mut connections = JoinSet::new();
-    // The connections that are not being closed.
-    let mut activities: Vec<(AbortHandle, Arc<ConnectionActivity>)> = Vec::new();
+    let mut activities = OpenConnections::new();
+    let mut loan = ClientFiles::of_process().begin_loan();
     loop {
+        let wanted_count = (connections.len() + 1 + short_connections_max).min(CONNECTIONS_MAX);
+        let connections_max = share + loan.resize(wanted_count.saturating_sub(share));
+        let keep_alive_max = connections_max - short_connections_max;
         if activities.len() >= connections_max {
             close_longest_idle(&mut activities);
         }
@@ -104,15 +112,16 @@ pub(super) async fn serve_connections(
             () = wait_for_stop(&mut stop) => break,
             Some(result) = connections.join_next_with_id() => {
                 let id = result.map_or_else(|error| error.id(), |(id, ())| id);
-                activities.retain(|(task, _)| task.id() != id);
+                activities.remove(&id);
             }
             () = sleep(EVICTION_RETRY_DELAY), if !has_capacity => {}
             accepted = socket.accept(), if has_capacity => match accepted {
                 Ok((stream, peer)) => {
                     let short_connection = (connections.len() >= keep_alive_max).then_some(ShortConnection);
                     let activity = Arc::new(ConnectionActivity::new());
-                    let connection = serve_connection(stream, peer, short_connection, Arc::clone(&activity), acceptor.clone(), stop.clone());
-                    activities.push((connections.spawn(connection), activity));
+                    let connection = serve_connection(stream, peer, short_connection, Arc::clone(&activity), Arc::clone(&acceptor), stop.clone());
+                    let task = connections.spawn(connection);
+                    activities.insert(task.id(), (task, activity));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "an HTTP connection could not be accepted");
@@ -129,12 +138,12 @@ pub(super) async fn serve_connections(
 }
 
 /// Closes the connection that has been idle longest, if any is idle.
-fn close_longest_idle(activities: &mut Vec<(AbortHandle, Arc<ConnectionActivity>)>) {
-    let idle_times = activities.iter().enumerate();
+fn close_longest_idle(activities: &mut OpenConnections) {
     let idle_times =
-        idle_times.filter_map(|(index, (_, activity))| Some((activity.idle_from()?, index)));
-    if let Some((_, index)) = idle_times.min().filter(|(from, _)| *from <= Instant::now()) {
-        activities.swap_remove(index).0.abort();
+        activities.iter().filter_map(|(id, (_, activity))| Some((activity.idle_from()?, *id)));
+    let longest_idle = idle_times.min().filter(|(from, _)| *from <= Instant::now());
+    if let Some((task, _)) = longest_idle.and_then(|(_, id)| activities.remove(&id)) {
+        task.abort();
     }
 }
 

@@ -10,6 +10,7 @@ use axum::http::request::Parts;
 use axum::http::{Method, Request, StatusCode};
 use futures::StreamExt;
 use serde_json::{Map, Value};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use super::connections::{BODY_BYTES_MAX, BODY_TIMEOUT};
@@ -19,6 +20,10 @@ use crate::text_normalization::{self, Text};
 
 /// The slowest transfer of a request body that counts as progress.
 const BODY_BYTES_PER_SECOND_MIN: usize = 4 * 1024;
+/// Bodies of more bytes are large.
+const SMALL_BODY_BYTES_MAX: usize = 16 * 1024;
+/// Most large bodies that are received at a time. The limit of connections alone would allow 16 GiB.
+const LARGE_BODIES_MAX: usize = 1_024;
 /// From this value on, a time is in milliseconds: it means March 1973, and not the year 5138.
 const MILLIS_THRESHOLD: f64 = 1e11;
 
@@ -77,15 +82,21 @@ impl<S: Sync> FromRequest<S> for JsonObject {
 
 /// The body of a request, within the limits of its size and of the time to receive it.
 pub(super) async fn read_body(request: Request<Body>) -> Result<Bytes, HttpError> {
-    read_body_within(request.into_body(), BODY_TIMEOUT).await
+    static LARGE_BODIES: Semaphore = Semaphore::const_new(LARGE_BODIES_MAX);
+    read_body_within(request.into_body(), BODY_TIMEOUT, &LARGE_BODIES).await
 }
 
 /// `idle_limit`: the longest time without data. A client that sends less than [`BODY_BYTES_PER_SECOND_MIN`] has only that
 /// time in all, so that it cannot keep a connection with single bytes.
-async fn read_body_within(body: Body, idle_limit: Duration) -> Result<Bytes, HttpError> {
+async fn read_body_within(
+    body: Body,
+    idle_limit: Duration,
+    large_bodies: &Semaphore,
+) -> Result<Bytes, HttpError> {
     let started_at = Instant::now();
     let mut chunks = body.into_data_stream();
     let mut bytes = Vec::new();
+    let mut permit = None;
     loop {
         let transfer_time = Duration::from_secs((bytes.len() / BODY_BYTES_PER_SECOND_MIN) as u64);
         let deadline = Instant::now().min(started_at + transfer_time) + idle_limit;
@@ -102,6 +113,12 @@ async fn read_body_within(body: Body, idle_limit: Duration) -> Result<Bytes, Htt
             return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, text));
         }
         bytes.extend_from_slice(&chunk);
+        if bytes.len() > SMALL_BODY_BYTES_MAX && permit.is_none() {
+            permit = Some(large_bodies.try_acquire().map_err(|_| {
+                let text = "This node receives too many large requests at once. Try again.";
+                HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text)
+            })?);
+        }
     }
 }
 
@@ -243,7 +260,12 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(10)).await;
             Ok::<_, std::io::Error>(vec![0; chunk_bytes])
         });
-        let body = read_body_within(Body::from_stream(chunks), Duration::from_millis(100)).await;
+        let body = read_body_within(
+            Body::from_stream(chunks),
+            Duration::from_millis(100),
+            &Semaphore::new(1),
+        )
+        .await;
         let status = |error| axum::response::IntoResponse::into_response(error).status();
         body.map(|body| body.len()).map_err(status)
     }
@@ -253,6 +275,15 @@ mod tests {
         assert_eq!(read_slow_body(50_000).await, Ok(1_000_000));
         assert_eq!(read_slow_body(60_000).await, Err(StatusCode::PAYLOAD_TOO_LARGE));
         assert_eq!(read_slow_body(1).await, Err(StatusCode::REQUEST_TIMEOUT));
+    }
+
+    #[tokio::test]
+    async fn only_large_bodies_need_a_permit() {
+        let read = async |length| {
+            read_body_within(vec![0; length].into(), BODY_TIMEOUT, &Semaphore::new(0)).await
+        };
+        assert_eq!(read(SMALL_BODY_BYTES_MAX).await.unwrap().len(), SMALL_BODY_BYTES_MAX);
+        assert!(read(SMALL_BODY_BYTES_MAX + 1).await.unwrap_err().to_string().starts_with("503"));
     }
 
     proptest! {

@@ -17,7 +17,7 @@ use tokio::sync::Notify;
 
 use crate::locks::lock;
 use crate::metrics::CloseReason;
-use crate::sockets::open_files::OpenFileBudget;
+use crate::sockets::open_files::{ClientFiles, OpenFileBudget};
 use crate::time_and_random::{Clock, Ticks};
 
 /// The class of a connection, by the requests that it has sent.
@@ -72,7 +72,7 @@ impl ConnectionLimits {
 
     fn class_limit(&self, class: ConnectionClass) -> usize {
         match class {
-            ConnectionClass::Client => self.clients,
+            ConnectionClass::Client => self.clients.min(ClientFiles::of_process().clients_max()),
             ConnectionClass::Broker => self.brokers,
             ConnectionClass::Controller => self.controllers,
         }
@@ -343,6 +343,9 @@ impl ConnectionTable {
     }
 
     fn adjust_count(&mut self, class: ConnectionClass, delta: isize) {
+        if class == ConnectionClass::Client {
+            ClientFiles::of_process().adjust_client_count(delta);
+        }
         if let Some(count) = self.counts_by_class.get_mut(class as usize) {
             *count = count.saturating_add_signed(delta);
         }

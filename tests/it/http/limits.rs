@@ -1,13 +1,46 @@
 //! Tests the HTTP limits on counts, sizes and time.
 
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use testkit::host::report_skipped;
+use testkit::http::Watcher;
+use testkit::node::{CLUSTER, Node as NodeProcess};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use yakt::http::{BODY_BYTES_MAX, CONNECTIONS_MAX, HEADERS_MAX};
+use yakt::http::{BODY_BYTES_MAX, HEADERS_MAX};
 
 use super::client::{Client, TIMEOUT, send_raw_request};
 use super::node::Node;
+use crate::binary::{YAKT, temp_directory, write_properties};
+
+/// A limit of open files, and the HTTP connections that it allows.
+const FEW_FILES: usize = 512;
+const FEW_CONNECTIONS: usize = 48;
+
+/// A ready node with this limit of open files, and its HTTP address.
+fn start_with_file_limit(directory: &Path, limit: usize) -> (NodeProcess, SocketAddr) {
+    write_properties(directory, "");
+    let script =
+        format!(r#"ulimit -n {limit} && exec "$0" run node.properties --cluster-id "$1" 2>log"#);
+    let mut command = Command::new("sh");
+    command.args(["-c", &script, YAKT, CLUSTER]).current_dir(directory).env_clear();
+    let node = NodeProcess::from_command(command);
+    node.wait_until_ready();
+    let address = node.banner_value("HTTP").parse().unwrap();
+    (node, address)
+}
+
+async fn open_streams(address: SocketAddr, count: usize) -> Vec<Watcher> {
+    let mut streams = Vec::new();
+    for _ in 0..count {
+        streams.push(Watcher::connect(&address.to_string()).await.unwrap());
+    }
+    streams
+}
 
 #[tokio::test]
 async fn oversized_request_bodies_and_headers_are_rejected() {
@@ -43,8 +76,9 @@ async fn truncated_or_binary_body_is_rejected() {
 
 #[tokio::test]
 async fn idle_connections_are_closed_at_the_limit_and_a_request_in_progress_is_not() {
-    let node = Node::start().await;
-    let mut busy_connection = TcpStream::connect(node.address()).await.expect("it listens");
+    let directory = temp_directory();
+    let (_node, address) = start_with_file_limit(directory.path(), FEW_FILES);
+    let mut busy_connection = TcpStream::connect(address).await.expect("it listens");
     let head = "POST /create_topic HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n\
                 Content-Length: 2\r\nExpect: 100-continue\r\n\r\n";
     busy_connection.write_all(head.as_bytes()).await.expect("it is written");
@@ -52,10 +86,10 @@ async fn idle_connections_are_closed_at_the_limit_and_a_request_in_progress_is_n
     busy_connection.read_exact(&mut interim_response).await.expect("it is answered");
     assert_eq!(&interim_response, b"HTTP/1.1 100 Continue\r\n\r\n");
     let mut connections = Vec::new();
-    for _ in 0..CONNECTIONS_MAX + 10 {
-        connections.push(TcpStream::connect(node.address()).await.expect("it listens"));
+    for _ in 0..FEW_CONNECTIONS + 10 {
+        connections.push(TcpStream::connect(address).await.expect("it listens"));
     }
-    assert_eq!(send_raw_request(node.address(), "GET", "/healthz", &[], "").await.status, 200);
+    assert_eq!(send_raw_request(address, "GET", "/healthz", &[], "").await.status, 200);
     assert_eq!(connections[0].read(&mut [0]).await.expect("it is closed"), 0);
     let mut newest_connection = connections.pop().expect("one of them");
     let request = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n".as_slice();
@@ -71,20 +105,22 @@ async fn idle_connections_are_closed_at_the_limit_and_a_request_in_progress_is_n
 }
 
 #[tokio::test]
-async fn long_polls_do_not_block_new_connections() {
-    let node = Node::start().await;
-    let next_offset =
-        Client::connect(node.address()).await.get("/v1/deltas").await.json()["next"].clone();
-    let head = format!("GET /v1/deltas?after={next_offset}&wait=60 HTTP/1.1\r\nHost: y\r\n\r\n");
-    let mut connections = Vec::new();
-    for _ in 0..CONNECTIONS_MAX + 10 {
-        let mut stream = TcpStream::connect(node.address()).await.expect("it listens");
-        stream.write_all(head.as_bytes()).await.expect("it is written");
-        connections.push(stream);
+async fn streams_use_the_files_that_kafka_clients_leave() {
+    // The share of HTTP is 1,008 of these files.
+    let (file_limit, stream_count) = (8_192, 1_200);
+    let limit = getrlimit(Resource::Nofile);
+    if limit.maximum.is_some_and(|maximum| maximum < file_limit) {
+        return report_skipped("the limit of open files is below 8,192");
     }
-    let health_check = send_raw_request(node.address(), "GET", "/healthz", &[], "");
-    let health_check = tokio::time::timeout(Duration::from_secs(30), health_check).await;
-    assert_eq!(health_check.expect("they keep it out").status, 200);
+    let current = limit.maximum.or_else(|| limit.current.max(Some(file_limit)));
+    setrlimit(Resource::Nofile, Rlimit { current, ..limit }).unwrap();
+    let directory = temp_directory();
+    let (_node, address) = start_with_file_limit(directory.path(), file_limit as usize);
+    let streams = open_streams(address, stream_count).await;
+    Client::connect(address).await.create_topic("news").await;
+    for mut stream in streams {
+        stream.wait_for_bytes(b"news").await.unwrap();
+    }
 }
 
 #[tokio::test]
