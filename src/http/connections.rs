@@ -64,7 +64,23 @@ const EVICTION_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Marks a connection that ends after its first response, because others are waiting.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ShortConnection;
+pub(super) struct ShortConnection {
+    /// The number of connections that may wait for changes.
+    keep_alive_max: usize,
+}
+
+impl ShortConnection {
+    /// Why a poll or a stream cannot wait on this connection, and the remedy.
+    pub(super) fn reason(self) -> String {
+        let limit = self.keep_alive_max;
+        let lacks_files = limit + SHORT_CONNECTIONS_MAX < CONNECTIONS_MAX;
+        let remedy = if lacks_files { ", or raise this node's limit of open files" } else { "" };
+        format!(
+            "This listener has reached its limit of {limit} connections that can wait for changes. \
+             Try again later, or use another node{remedy}."
+        )
+    }
+}
 
 /// Turns true when the node stops. Responses without an end have to end then.
 #[derive(Clone, Debug)]
@@ -117,7 +133,7 @@ pub(super) async fn serve_connections(
             () = sleep(EVICTION_RETRY_DELAY), if !has_capacity => {}
             accepted = socket.accept(), if has_capacity => match accepted {
                 Ok((stream, peer)) => {
-                    let short_connection = (connections.len() >= keep_alive_max).then_some(ShortConnection);
+                    let short_connection = (connections.len() >= keep_alive_max).then_some(ShortConnection { keep_alive_max });
                     let activity = Arc::new(ConnectionActivity::new());
                     let connection = serve_connection(stream, peer, short_connection, Arc::clone(&activity), Arc::clone(&acceptor), stop.clone());
                     let task = connections.spawn(connection);

@@ -3,7 +3,7 @@
 //! A browser does not reconnect after a status other than 200. After a broken connection it sends the last id
 //! that it received. So an id is the cursor behind its event, a client whose cursor does not fit this log gets an
 //! event that says so, and ids without an event keep its position current. A node that cannot judge the cursor ends
-//! the stream after a warning.
+//! the stream after a warning, and so does a listener at its limit of connections.
 
 mod shared_reader;
 
@@ -105,12 +105,16 @@ pub(crate) async fn get_watch_stream(
     if let Some(lag) = lag {
         lag.warn(&warnings);
     }
-    let warning = lag.map(|lag| warning_event(first_id.as_deref(), lag));
+    let warning = lag.map(|lag| warning_event(first_id.as_deref(), lag.text()));
+    let retry = format!("retry: {}\n", retry.as_millis());
+    let overload_end = short_connection.map(|connection| {
+        [warning_event(first_id.as_deref(), &connection.reason()), format!("{retry}\n").into()]
+    });
     let updates = reader.subscribe(&context);
     // This update may be slightly older than `hello`. The next event may then repeat something, but never
     // contradicts it.
     let last_quorum_update = updates.borrow().quorum.clone();
-    let hello = [format!("retry: {}\n", retry.as_millis()).into(), hello];
+    let hello = [retry.into(), hello];
     let watcher = position.filter(|_| short_connection.is_none()).map(|position| Watcher {
         updates,
         reader,
@@ -143,9 +147,10 @@ pub(crate) async fn get_watch_stream(
             None => future::pending().await,
         }
     };
-    let events = stream::iter(hello.into_iter().chain(warning))
-        .chain(change_events.take_until(stop))
-        .map(Ok::<_, Infallible>);
+    let events =
+        stream::iter(hello.into_iter().chain(warning).chain(overload_end.into_iter().flatten()))
+            .chain(change_events.take_until(stop))
+            .map(Ok::<_, Infallible>);
     let response_headers = [
         (header::CONTENT_TYPE, "text/event-stream"),
         (header::CACHE_CONTROL, "no-cache"),
@@ -215,8 +220,8 @@ fn encode_event(name: &str, id: Option<&str>, data: &impl Serialize) -> Bytes {
     format!("event: {name}\n{id}data: {data}\n\n").into()
 }
 
-fn warning_event(id: Option<&str>, lag: NodeLag) -> Bytes {
-    encode_event("warning", id, &serde_json::json!({ "warning": lag.text() }))
+fn warning_event(id: Option<&str>, text: &str) -> Bytes {
+    encode_event("warning", id, &serde_json::json!({ "warning": text }))
 }
 
 /// The stream of one client. The next event is created only after the client has read the previous one, so a
@@ -270,7 +275,7 @@ impl Watcher {
                 // Without a leader, silence does not mean that nothing changes.
                 break match update.quorum.leader {
                     Some(_) => format!("id: {id}\n\n").into(),
-                    None => warning_event(Some(&id), NodeLag::NoLeader),
+                    None => warning_event(Some(&id), NodeLag::NoLeader.text()),
                 };
             }
             if let Some(log) = &update.log

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{Extension, Query, State};
+use axum::http::StatusCode;
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -287,7 +288,8 @@ pub(crate) async fn get_deltas(
             compute_delta_page(&scheduler, past.image.clone(), cursor, kinds, limit).await?;
         return Ok(past.keep_until_sent(stream_page(&context, &scheduler, image, page)));
     }
-    let wait = Duration::from_secs(if short_connection.is_some() { 0 } else { wait });
+    let refused_wait = short_connection.filter(|_| wait > 0);
+    let wait = Duration::from_secs(if refused_wait.is_some() { 0 } else { wait });
     let wait = wait.min(deadline.saturating_duration_since(Instant::now()));
     Ok(deferred_response::defer(async move {
         let compute_page = |image| compute_delta_page(&scheduler, image, cursor, kinds, limit);
@@ -295,6 +297,10 @@ pub(crate) async fn get_deltas(
             wait_for_changes(&scheduler, &context.published, kinds, wait, compute_page).await.map(
                 |(image, page)| (page.is_empty(), stream_page(&context, &scheduler, image, page)),
             )?;
+        // After an empty page, the program would ask again at once.
+        if let Some(connection) = refused_wait.filter(|_| is_empty) {
+            return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, connection.reason()));
+        }
         // The node may have lost its leader during the wait.
         if is_empty
             && !wait.is_zero()
@@ -302,7 +308,7 @@ pub(crate) async fn get_deltas(
         {
             lag.warn(&warnings);
         }
-        Ok::<_, HttpError>(response)
+        Ok(response)
     }))
 }
 

@@ -124,6 +124,32 @@ async fn streams_use_the_files_that_kafka_clients_leave() {
 }
 
 #[tokio::test]
+async fn polls_and_streams_past_the_limit_get_the_reason() {
+    let directory = temp_directory();
+    let (_node, address) = start_with_file_limit(directory.path(), FEW_FILES);
+    let client = Client::connect(address).await;
+    let offset = client.get("/v1/deltas").await.metadata_offset();
+    let poll = async |wait| {
+        client.get(&format!("/v1/deltas?kinds=topic&after={offset}&wait={wait}")).await
+    };
+    let mut streams = open_streams(address, 2 * FEW_CONNECTIONS).await;
+    let reason = "limit of 36 connections that can wait";
+
+    let refusal = poll(30).await;
+    assert_eq!((refusal.status, refusal.header("Retry-After")), (503, Some("1")));
+    assert!(refusal.body.contains(reason), "{refusal:?}");
+    let events = send_raw_request(address, "GET", "/v1/watch", &[], "").await.body;
+    let (_, warning) = events.split_once("event: warning\n").expect(&events);
+    assert!(warning.contains(reason) && warning.ends_with("\nretry: 10000\n\n"), "{events}");
+
+    // Requests that do not wait are still answered.
+    assert_eq!((poll(0).await.status, client.get("/readyz").await.status), (200, 200));
+    client.create_topic("news").await;
+    assert_eq!(poll(30).await.json()["changes"][0]["key"], "news");
+    streams[0].wait_for_bytes(b"news").await.unwrap();
+}
+
+#[tokio::test]
 async fn shutdown_completes_pending_responses() {
     let mut node = Node::start().await;
     // Each request under way watches what is published.
