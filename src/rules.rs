@@ -21,6 +21,7 @@
 //! | [`configs`] [`config_keys`] [`topic_names`] | configurations and valid names |
 //! | [`kafka_3_9`] | brokers of the oldest supported release, and their upgrade |
 //! | [`policy`] | rules for topics, and protection against deletion |
+//! | `stand_in_brokers` | brokers without a process, and the ISRs of their partitions |
 //! | `stored_features` | where YAKt's own features keep their state, and how it is treated |
 //! | `undersized_topics` | the marks of internal topics that are to get more replicas |
 //! | [`caller`] [`authorize`] | the sender of a request, and its authorization |
@@ -57,6 +58,7 @@ pub mod kafka_3_9;
 pub mod maintenance;
 pub mod moves;
 pub mod policy;
+pub(crate) mod stand_in_brokers;
 pub(crate) mod stored_features;
 pub(crate) mod undersized_topics;
 pub mod reassignment;

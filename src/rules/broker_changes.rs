@@ -276,7 +276,11 @@ impl BrokerChangePlan {
     /// very many partitions.
     fn affects_partition(&self, partition: PartitionView<'_>, is_elr_phase: bool) -> bool {
         match self.kind {
-            PlanKind::Unfence => partition.leader().is_none(),
+            PlanKind::Unfence => {
+                partition.leader().is_none()
+                    || !partition.is_in_sync(self.broker)
+                        && self.is_return_of_sessionless_broker(partition.image())
+            }
             PlanKind::DirectoriesOffline => self.has_replica_in_directories(partition),
             _ if is_elr_phase => partition.elr().contains(&self.broker),
             _ if partition.is_in_sync(self.broker) => true,
@@ -288,6 +292,14 @@ impl BrokerChangePlan {
                     && !(self.kind.leaves_elr() && partition.elr().contains(&self.broker))
             }
         }
+    }
+
+    /// Whether a sessionless broker was down before this plan. A plan without a last record follows a
+    /// registration, which has unfenced the broker already.
+    fn is_return_of_sessionless_broker(&self, image: &Image) -> bool {
+        self.kind == PlanKind::Unfence
+            && image.is_sessionless(self.broker)
+            && (self.last.is_empty() || image.broker(self.broker).is_some_and(|it| it.fenced))
     }
 
     fn has_replica_in_directories(&self, partition: PartitionView<'_>) -> bool {
@@ -308,6 +320,8 @@ impl BrokerChangePlan {
         eligibility.change(topic, partition, |change| {
             if self.kind != PlanKind::Unfence {
                 change.leave_isr(self.broker);
+            } else if self.is_return_of_sessionless_broker(ctx.image) {
+                eligibility.extend_isr_if_empty(topic, change, &[self.broker]);
             }
             if self.kind.leaves_elr() {
                 change.unclean_shutdown = Some(self.broker);

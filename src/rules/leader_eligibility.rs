@@ -11,6 +11,7 @@ use super::partition_change::{
     AddedRules, ChosenLeader, Election, ElectionContext, PartitionChange,
 };
 use super::placement::directory_of;
+use super::stand_in_brokers::{self, BrokerHistories};
 use super::{DecisionContext, reassignment};
 use crate::features;
 use crate::ids::{BrokerId, ConfigResource, TopicId, Uuid, directory};
@@ -36,6 +37,8 @@ pub struct LeaderEligibility<'a> {
     should_ignore_plans: bool,
     /// The configuration layers below the topics, read when a first partition needs them.
     config_layers: OnceCell<ConfigLayers<'a>>,
+    /// Read when a first partition with a sessionless broker needs them.
+    broker_histories: OnceCell<BrokerHistories>,
     /// The last topic, because consecutive partitions often belong to the same one.
     last_topic: Cell<Option<(TopicId, TopicElectionConfig)>>,
 }
@@ -66,6 +69,7 @@ impl<'a> LeaderEligibility<'a> {
             remaining_wait_ms: Cell::new(None),
             should_ignore_plans: false,
             config_layers: OnceCell::new(),
+            broker_histories: OnceCell::new(),
             last_topic: Cell::new(None),
         }
     }
@@ -182,10 +186,27 @@ impl<'a> LeaderEligibility<'a> {
         let start = reassignment::start(&partition.replicas, &partition.adding, target);
         self.change(topic, partition, |change| {
             change.replicas = start.replicas.into();
-            change.adding = start.adding.into();
+            change.adding = start.adding.clone().into();
             change.removing = start.removing.into();
             change.election = Election::Online;
+            self.extend_isr_if_empty(topic, change, &start.adding);
         })
+    }
+
+    /// Adds these replicas to the ISR if the partition can have no records ([`stand_in_brokers`]).
+    pub(super) fn extend_isr_if_empty(
+        &self,
+        topic: TopicView<'_>,
+        change: &mut PartitionChange<'_>,
+        joining: &[BrokerId],
+    ) {
+        let histories = || self.broker_histories.get_or_init(|| BrokerHistories::of(self.ctx));
+        let has_sessionless_broker =
+            change.replicas.iter().any(|id| self.ctx.image.is_sessionless(*id));
+        if has_sessionless_broker && histories().is_partition_empty(topic, change) {
+            let partition = change.partition;
+            stand_in_brokers::extend_isr(change, joining, |id| self.is_running(id, partition));
+        }
     }
 
     /// The configuration of this topic for elections.

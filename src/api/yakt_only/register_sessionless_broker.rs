@@ -98,7 +98,7 @@ pub(super) fn decide_registration(
 ) -> Result<Decision<YaktResponse>, Refusal> {
     let broker = record.broker_id;
     let sessionless_brokers = vec![broker];
-    let is_unfenced = !record.fenced;
+    let is_unfencing = !record.fenced && ctx.image.broker(broker).is_none_or(|it| it.fenced);
     let records = vec![record.into()];
     let mut image = ctx.image.clone();
     image
@@ -114,7 +114,7 @@ pub(super) fn decide_registration(
     let mut decision =
         Decision { sessionless: sessionless_brokers, ..Decision::write(records, response) }
             .with_live(SoftStateChange::Forgotten { broker });
-    if let Some(registration) = image.broker(broker).filter(|_| is_unfenced) {
+    if let Some(registration) = image.broker(broker).filter(|_| is_unfencing) {
         let mut plan = BrokerChangePlan::unfence(registration);
         plan.last.clear();
         let updated_ctx =

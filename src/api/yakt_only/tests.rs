@@ -1,3 +1,5 @@
+mod stand_in_brokers;
+
 use super::*;
 use crate::features::{METADATA_VERSION_MAX, METADATA_VERSION_MIN};
 use crate::image::BrokerStatus;

@@ -1,0 +1,126 @@
+//! Stand-in brokers: sessionless brokers that have a controller's address, or none. No process stores
+//! records for them, and none sends AlterPartition.
+//!
+//! A partition that only ever had such brokers is empty, so each of its running replicas is complete.
+//! The controller then extends the ISR in the leader's place, in the record of the change that would
+//! start a copy: a reassignment, or the return of a broker. No periodic task does so, and therefore
+//! an ISR that a program has chosen stays.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use super::partition_change::PartitionChange;
+use super::{ReadContext, reassignment};
+use crate::ids::{BrokerId, Endpoint, Offset, Uuid, directory, is_loopback};
+use crate::image::{BrokerRegistration, TopicView};
+
+/// The controller that listens at the address of this broker.
+pub(crate) fn controller_at_address(
+    view: &ReadContext<'_>,
+    broker: &BrokerRegistration,
+) -> Option<BrokerId> {
+    let [address] = &broker.end_points[..] else { return None };
+    let is_reached = |listener: &Endpoint| {
+        listener.port == address.port
+            && (is_same_host(&listener.host, &address.host)
+                || listener.is_wildcard() && is_loopback(&address.host))
+    };
+    let voter = view.quorum.voters.iter().find(|voter| voter.endpoints.iter().any(is_reached));
+    let settings = view.settings;
+    let mut own_listeners = settings.listeners.iter().chain(&settings.advertised_listeners);
+    voter
+        .map(|voter| voter.id)
+        .or_else(|| own_listeners.any(is_reached).then_some(settings.node_id))
+}
+
+/// Names are not resolved, because a decision does no I/O.
+fn is_same_host(left: &str, right: &str) -> bool {
+    let local_addresses: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    let is_name_of = |name: &str, address: &str| {
+        name.eq_ignore_ascii_case("localhost")
+            && address.parse().is_ok_and(|address| local_addresses.contains(&address))
+    };
+    left.eq_ignore_ascii_case(right) || is_name_of(left, right) || is_name_of(right, left)
+}
+
+/// What the known incarnations of each broker id show about records in its replicas.
+pub(super) struct BrokerHistories {
+    by_id: BTreeMap<BrokerId, BrokerHistory>,
+    /// All incarnations that have ended after this offset are known.
+    complete_since: Offset,
+}
+
+#[derive(Default)]
+struct BrokerHistory {
+    /// The end of its last incarnation that was no stand-in; `Offset::MAX` while that is registered.
+    had_process_until: Option<Offset>,
+    /// The log directories of the incarnations that were stand-ins.
+    stand_in_directories: Vec<Uuid>,
+}
+
+impl BrokerHistories {
+    /// Reads all known incarnations.
+    pub(super) fn of(view: &ReadContext<'_>) -> Self {
+        let image = view.image;
+        let mut by_id: BTreeMap<_, BrokerHistory> = BTreeMap::new();
+        let registered = image.brokers().map(|it| (it, image.is_sessionless(it.id), Offset::MAX));
+        let closed =
+            image.closed_brokers().map(|(it, broker)| (broker, it.sessionless, it.stamp().offset));
+        for (broker, is_sessionless, end_offset) in registered.chain(closed) {
+            let history = by_id.entry(broker.id).or_default();
+            let is_stand_in = is_sessionless
+                && (broker.end_points.is_empty() || controller_at_address(view, broker).is_some());
+            if is_stand_in {
+                history.stand_in_directories.extend(&broker.log_dirs);
+            } else {
+                history.had_process_until = history.had_process_until.max(Some(end_offset));
+            }
+        }
+        Self { by_id, complete_since: image.complete_since() }
+    }
+
+    /// Whether no record can exist in any current or new replica. A stand-in may have taken the id of
+    /// a real broker whose disk still has records, so its registration alone does not show that.
+    pub(super) fn is_partition_empty(
+        &self,
+        topic: TopicView<'_>,
+        change: &PartitionChange<'_>,
+    ) -> bool {
+        let created_at = topic.stamp().offset;
+        change.replicas.iter().all(|id| {
+            let Some(history) = self.by_id.get(id) else { return false };
+            if !change.partition.replicas.contains(id) {
+                return history.had_process_until != Some(Offset::MAX);
+            }
+            // The directory still shows a real broker when its incarnation is no longer kept.
+            let has_no_unknown_owner = match change.partition.directory(*id) {
+                None | Some(directory::MIGRATING) => self.complete_since < created_at,
+                Some(directory) => history.stand_in_directories.contains(&directory),
+            };
+            has_no_unknown_owner && history.had_process_until.is_none_or(|end| end < created_at)
+        })
+    }
+}
+
+/// Adds these replicas of an empty partition to its ISR, as far as they run. Further replicas join
+/// only if that completes a reassignment.
+pub(super) fn extend_isr(
+    change: &mut PartitionChange<'_>,
+    joining: &[BrokerId],
+    is_running: impl Fn(BrokerId) -> bool,
+) {
+    // Without ELR, the last member of an ISR stays in it while it is down.
+    let isr_with = |replicas: &[BrokerId]| -> Vec<BrokerId> {
+        let new_members = reassignment::list_difference(replicas, &change.isr);
+        change.isr.iter().copied().chain(new_members).filter(|id| is_running(*id)).collect()
+    };
+    let completes = |isr: &[BrokerId]| {
+        reassignment::complete(&change.replicas, &change.adding, &change.removing, isr).is_some()
+    };
+    let (small_isr, full_isr) = (isr_with(joining), isr_with(&change.replicas));
+    let isr = if !completes(&small_isr) && completes(&full_isr) { full_isr } else { small_isr };
+    if !isr.is_empty() {
+        change.isr = isr.into();
+        change.recovering = false;
+    }
+}
