@@ -12,16 +12,23 @@
 //! of them as the controller: it forwards what only the controller decides. While no broker runs, the active
 //! controller lists itself: with its advertised listener, or else with the address that the client connected to.
 //! Wildcard addresses are never returned.
+//!
+//! Any controller can answer for a sessionless broker that has a controller's address. Some clients
+//! fail if one listed node is down, so a node lists such a broker at its own address unless it knows
+//! that the other controller runs.
 
 use std::collections::BTreeMap;
 
 use crate::ids::{BrokerId, COMMAND_CLIENT_ID, Endpoint};
 use crate::image::BrokerRegistration;
 use crate::rules::ReadContext;
+use crate::rules::stand_in_brokers::controller_at_address;
 use crate::settings::{Settings, listeners};
 
 /// `SecurityProtocol.PLAINTEXT`.
 const PLAINTEXT: i16 = 0;
+/// Clients are not sent to a follower that has not answered its leader for longer than this.
+const FOLLOWER_SILENCE_MS_MAX: i64 = 1_500;
 
 /// A node in a metadata response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,13 +62,29 @@ pub fn broker_node(view: &ReadContext<'_>, broker: &BrokerRegistration) -> Optio
                 .next()
                 .filter(|_| view.caller.client_id.as_deref() == Some(COMMAND_CLIENT_ID))
         })?;
+    let may_be_down = view.image.is_sessionless(broker.id)
+        && controller_at_address(view, broker).is_some_and(|id| !is_known_to_run(view, id));
+    let substitute = if may_be_down { own_address(view) } else { None };
+    let (host, port) = substitute.unwrap_or_else(|| (end_point.host.clone(), end_point.port));
     Some(AdvertisedNode {
         id: broker.id,
-        host: end_point.host.clone(),
-        port: end_point.port,
+        host,
+        port,
         rack: broker.rack.clone(),
         fenced: broker.fenced,
     })
+}
+
+/// A follower knows this only of itself and of its leader.
+fn is_known_to_run(view: &ReadContext<'_>, controller: BrokerId) -> bool {
+    let (quorum, own_id) = (view.quorum, view.settings.node_id);
+    let last_answer_ms =
+        |id| quorum.replicas.iter().find(|row| row.id == id).map(|row| row.last_fetch_ms);
+    // The row of the leader has the time of all rows.
+    let silence_ms = || Some(last_answer_ms(own_id)? - last_answer_ms(controller)?);
+    controller == own_id
+        || quorum.leader == Some(controller)
+        || silence_ms().is_some_and(|ms| ms <= FOLLOWER_SILENCE_MS_MAX)
 }
 
 /// The security protocol of the listener that the caller uses.

@@ -1,11 +1,13 @@
-//! The controller extends an ISR only where no record can exist.
+//! The controller extends an ISR only where no record can exist, and sends clients to running nodes.
 
 use SessionlessStatus::{Alive, Closed, Fenced};
 
 use super::*;
 use crate::features::gate;
+use crate::ids::ReplicaState;
 use crate::image::extra_state::CLOSED_MAX;
 use crate::rules::broker_changes::RECORDS_PER_SLICE_MAX;
+use crate::rules::client_endpoints::broker_node;
 use crate::rules::leader_eligibility::LeaderEligibility;
 use crate::rules::test_cluster::raw_ids;
 
@@ -227,5 +229,35 @@ fn stand_ins_with_the_ids_of_real_brokers_join_only_in_later_topics() {
                 cluster.state()
             );
         }
+    }
+}
+
+#[test]
+fn stand_in_is_listed_at_a_controller_that_is_known_to_run() {
+    let mut cluster = OneTopic::new(METADATA_VERSION_MAX, &[]);
+    cluster.set_address(1, "localhost", 9094);
+    cluster.set_address(2, "localhost", 9095);
+    let (OneTopic(mut cluster), other_id) = (cluster, BrokerId(3001));
+    let mut voters = vec![cluster.quorum.voters[0].clone(); 2];
+    (voters[1].id, voters[1].endpoints[0].port) = (other_id, 9094);
+    cluster.quorum.voters = voters.into();
+    let row = |id, last_fetch_ms| ReplicaState {
+        id,
+        directory_id: Uuid::nil(),
+        end_offset: 0,
+        last_fetch_ms,
+        last_caught_up_ms: 0,
+    };
+    for (leader, rows, expected_port) in [
+        (Some(other_id), vec![], 9094),
+        (None, vec![], 9093),
+        (Some(NODE), vec![row(NODE, 9_000), row(other_id, 8_500)], 9094),
+        (Some(NODE), vec![row(NODE, 9_000), row(other_id, 7_000)], 9093),
+        (Some(NODE), vec![row(NODE, 9_000), row(other_id, -1)], 9093),
+    ] {
+        (cluster.quorum.leader, cluster.quorum.replicas) = (leader, rows.into());
+        let view = cluster.decision_context(0).view;
+        let nodes = view.image.brokers().filter_map(|broker| broker_node(&view, broker));
+        assert_eq!(nodes.map(|node| node.port).collect::<Vec<_>>(), [expected_port, 9095]);
     }
 }
