@@ -23,6 +23,7 @@
 //! | [`context`] | the interfaces to other modules |
 //! | [`metadata_fetch`] | Fetch and FetchSnapshot, answered by `feed` |
 //! | [`memory_budget`] [`rejection_log`] | memory that connections share; the log of rejected connections |
+//! | `stand_in_log` | the warning about producers and consumers that take this node for a broker |
 //!
 //! This module knows only the protocol; `api` decides what a request does.
 
@@ -52,6 +53,7 @@ pub mod connection_limits;
 mod connection_admission;
 mod connection_quotas;
 pub mod session;
+mod stand_in_log;
 pub mod pending_request;
 
 use crate::ids::Endpoint;

@@ -322,7 +322,9 @@ impl ConnectionTask {
             }
             self.session.memory.release_bytes(request.memory_bytes);
             let caller = self.session.identity();
-            self.dispatcher.rejections.log_refusal(&request, &outcome, caller);
+            let Dispatcher { rejections, context, .. } = &*self.dispatcher;
+            rejections.log_refusal(&request, &outcome, caller);
+            rejections.stand_ins.note_request(context, request.api_key, &outcome, caller);
             let WireContext { metrics, clock, .. } = &self.dispatcher.context;
             let response_start = self.write_buffer.len();
             let requester = RequesterKind::from_api_key(request.api_key);

@@ -18,6 +18,7 @@ use crate::time_and_random::Clock;
 use super::outcome::RequestOutcome;
 use super::pending_request::PendingRequest;
 use super::session::ClientSession;
+use super::stand_in_log::StandInLog;
 
 /// Maximum length of a client id that is remembered and logged.
 const CLIENT_ID_LENGTH_MAX: usize = 100;
@@ -33,6 +34,8 @@ pub struct RejectionLog {
     failed_authentications: Mutex<RefusalLog<String>>,
     /// Principals that were accepted as controllers.
     controller_principals: Mutex<BTreeSet<String>>,
+    /// Producers and consumers that took this node for a broker.
+    pub(super) stand_ins: StandInLog,
     /// Failed authentications are evidence for the health, too.
     evidence: Option<(Arc<NodeObservations>, Arc<dyn Clock>)>,
 }
