@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::middleware;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use serde_json::{Map, Value, json};
 use utoipa::ToSchema;
 use utoipa::openapi::RefOr;
@@ -14,6 +14,7 @@ use utoipa::openapi::schema::Schema;
 use super::auth::authorization::RouteAccess;
 use super::csv_format::CsvFormat;
 use super::query_parameters::{Parameter, ParameterKind, QueryParameters};
+use super::response::json_response;
 use super::unsupported_query_params::QueryCheck;
 use super::{HttpContext, MethodRouter, query_warnings};
 
@@ -352,7 +353,7 @@ fn error_schema() -> Value {
 
 /// `GET /openapi.json`.
 pub(super) async fn get_openapi_document(Extension(document): Extension<Arc<Value>>) -> Response {
-    axum::Json(&*document).into_response()
+    json_response(&*document)
 }
 
 #[cfg(test)]

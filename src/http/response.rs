@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::{fmt, mem};
 
-use axum::Json;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -50,10 +49,19 @@ pub(super) fn end_stamp(image: &Image) -> Stamp {
 
 impl<T: Serialize> IntoResponse for JsonReply<T> {
     fn into_response(self) -> Response {
-        let mut response = Json(self.body).into_response();
+        let mut response = json_response(&self.body);
         set_state_headers(response.headers_mut(), self.stamp);
         response
     }
+}
+
+/// JSON with a final line feed, so that the prompt of a shell does not follow it in the same line.
+pub(super) fn json_response(value: &impl Serialize) -> Response {
+    let Ok(mut body) = serde_json::to_vec(value) else {
+        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    };
+    body.push(b'\n');
+    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
 /// A JSON response that may name every partition, so it is written while it is sent. `is_full_state`: it is the full
@@ -106,6 +114,7 @@ impl BodyStream {
             }
         }
         chunk.extend(suffix);
+        chunk.push(b'\n');
         // This fails if the client has gone.
         let _ = self.0.send(chunk.into()).await;
     }
@@ -234,7 +243,7 @@ impl IntoResponse for HttpError {
             }
             _ => json!({ "error": self.message }),
         };
-        let mut response = (self.status, Json(body)).into_response();
+        let mut response = (self.status, json_response(&body)).into_response();
         if let Some(offset) = self.written_offset {
             response.headers_mut().insert(OFFSET, offset.into());
         }
