@@ -31,6 +31,7 @@ mod deferred_response;
 mod site_check;
 mod size_measurement;
 mod turn_queue;
+mod unknown_routes;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -38,7 +39,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::{Extensions, StatusCode};
+use axum::http::Extensions;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post, put};
@@ -425,13 +426,8 @@ fn build_router(
     extensions.insert(document);
     let shared = Arc::new(RouterShared { context: context.clone(), extensions });
     router
-        .fallback(async |request: Request| {
-            HttpError::not_found(format!("There is no {}.", request.uri().path()))
-        })
-        .method_not_allowed_fallback(async |request: Request| {
-            let text = format!("{} does not take {}.", request.uri().path(), request.method());
-            HttpError::new(StatusCode::METHOD_NOT_ALLOWED, text)
-        })
+        .fallback(unknown_routes::refuse_path)
+        .method_not_allowed_fallback(unknown_routes::refuse_method)
         .layer(middleware::from_fn_with_state(shared, |State(shared), request, next_handler| {
             // The box is freed before a deferred response waits.
             Box::pin(request_middleware(shared, request, next_handler))
