@@ -77,7 +77,9 @@ impl BoundPort {
 
 fn listen_error(name: &str, error: io::Error) -> anyhow::Error {
     if error.kind() == io::ErrorKind::AddrInUse {
-        return anyhow::anyhow!("cannot listen on {name}: another process listens there");
+        return anyhow::anyhow!(
+            "cannot listen on {name}: another process listens there. Stop that process, or configure another port"
+        );
     }
     anyhow::Error::new(error).context(format!("cannot listen on {name}"))
 }
@@ -160,7 +162,7 @@ mod tests {
             BoundPort::take("Y".to_owned(), "127.0.0.1", address.port()).await.err().unwrap();
         assert_eq!(
             second_bind_error.to_string(),
-            "cannot listen on Y: another process listens there"
+            "cannot listen on Y: another process listens there. Stop that process, or configure another port"
         );
         drop(listener);
     }

@@ -131,7 +131,9 @@ fn port_in_use_gives_one_line_error() {
                 &format!("--override={key}={listener}"),
                 &format!("--override=controller.quorum.bootstrap.servers={quorum}"),
             ],
-            &format!("{prefix}cannot listen on {listener}: another process listens there"),
+            &format!(
+                "{prefix}cannot listen on {listener}: another process listens there. Stop that process, or configure another port"
+            ),
         );
     }
 }
