@@ -224,6 +224,8 @@ pub(crate) struct ClusterJson {
     not_preferred_partitions: usize,
     /// Finalized features, by name.
     features: Vec<FeatureJson>,
+    /// The level of kraft.version, which is not among the features. A BrokerRegistration must support it too.
+    kraft_version: i16,
     /// Only from `yakt observe`: the age of its state, the gap in its history, and what prevents a migration.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>)]
@@ -260,6 +262,7 @@ pub(crate) async fn get_cluster(
         reassigning_partitions: image.reassigning().count(),
         not_preferred_partitions: counts.not_preferred,
         features: features.collect(),
+        kraft_version: image.features().kraft_version(),
         observer: (state.quorum.node_id < 0)
             .then(|| lock(&context.health.observations().observer).clone()),
     };
