@@ -239,9 +239,16 @@ pub fn invalid_config(reason: impl Into<Cow<'static, str>>) -> Refusal {
 
 /// No current or ended registration of a broker has this incarnation id.
 pub fn no_incarnation(id: Uuid) -> Refusal {
+    unknown_broker(base64(id))
+}
+
+/// No current or ended registration of a broker has this id of either kind.
+pub(crate) fn unknown_broker(id: impl fmt::Display) -> Refusal {
     Refusal::new(
         ResponseError::BrokerIdNotRegistered,
-        format!("No broker has the id {}.", base64(id)),
+        format!(
+            "No broker has the id {id}. GET /v1/brokers lists the brokers, and POST /register_broker adds one."
+        ),
     )
 }
 

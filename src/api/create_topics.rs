@@ -403,9 +403,13 @@ impl<'a> NewTopics<'a> {
         };
         let racks = self.racks.get_or_insert_with(|| new_partitions::racks(self.ctx));
         racks.place(count as usize, replication_factor, self.ctx.random).map_err(|refusal| {
-            let text = format!(
-                "Unable to replicate the partition {replication_factor} time(s): {refusal}"
-            );
+            // Kafka says that all brokers are fenced, even if there is none.
+            let reason = match self.ctx.image.brokers().next() {
+                Some(_) => &refusal.text,
+                None => "No broker is registered. Start a broker first.",
+            };
+            let text =
+                format!("Unable to replicate the partition {replication_factor} time(s): {reason}");
             Refusal::new(refusal.code, text)
         })
     }

@@ -36,7 +36,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::api::broker_registration::parse_broker_host;
 use crate::api::{AnyResponse, AnyWriteRequest, ApiResult, WriteRequest};
-use crate::ids::{self, BrokerId, PartitionIndex, TopicId, Uuid};
+use crate::ids::{self, BrokerId, PARTITION_INDEX_MAX, PartitionIndex, TopicId, Uuid};
 use crate::image::{BrokerRegistration, Incarnation};
 use crate::records::BrokerEndpoint;
 use crate::refusal::{self, Refusal};
@@ -265,10 +265,9 @@ impl YaktRequest {
             }
             Self::AllocateProducerIds { incarnation_id } => {
                 let map_closed_error = |refusal: Refusal| match refusal.code {
-                    ResponseError::InvalidRequest => Refusal::new(
-                        ResponseError::StaleBrokerEpoch,
-                        "The broker is CLOSED: producers cannot be registered with it.",
-                    ),
+                    ResponseError::InvalidRequest => {
+                        Refusal::new(ResponseError::StaleBrokerEpoch, refusal.text)
+                    }
                     _ => refusal,
                 };
                 let (_, broker) =
@@ -355,8 +354,32 @@ fn registered_broker<'a>(
     let incarnation = incarnation.ok_or_else(|| refusal::no_incarnation(incarnation_id))?;
     match ctx.image.broker(incarnation.broker_id) {
         Some(broker) if broker.incarnation_id == incarnation.id => Ok((incarnation, broker)),
-        _ => Err(refusal::invalid_request("The broker is CLOSED; register it again.")),
+        Some(broker) => Err(refusal::invalid_request(format!(
+            "This registration of broker {} is CLOSED. Use its current internalUUID, {}.",
+            broker.id.0,
+            ids::base64(broker.incarnation_id)
+        ))),
+        None => Err(refusal::invalid_request(
+            "The broker is CLOSED. POST /register_broker registers it again.",
+        )),
     }
+}
+
+/// Kafka's error for an unknown topic id, with a message for the HTTP routes.
+pub(crate) fn unknown_topic_uuid(id: impl std::fmt::Display) -> Refusal {
+    let text = format!(
+        "No topic has the id {id}. POST /get_topic_by_name returns the topicUUID for a name."
+    );
+    Refusal::new(refusal::unknown_topic_id().code, text)
+}
+
+fn check_partition_index(index: PartitionIndex) -> Result<(), Refusal> {
+    if (0..=PARTITION_INDEX_MAX).contains(&index) {
+        return Ok(());
+    }
+    Err(refusal::invalid_request(format!(
+        "A partition's id must be from 0 to {PARTITION_INDEX_MAX}."
+    )))
 }
 
 fn broker_ids(numbers: &[i32]) -> Vec<BrokerId> {

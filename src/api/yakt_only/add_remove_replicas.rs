@@ -1,11 +1,12 @@
 //! Adds or removes replicas of a partition: a reassignment that starts from the current replicas, or from the
 //! target of the reassignment in progress.
 
+use kafka_protocol::error::ResponseError;
 use serde::{Deserialize, Serialize};
 
 use super::YaktResponse;
 use super::change_policy::enforce_policy;
-use crate::ids::{BrokerId, PartitionIndex, TopicId};
+use crate::ids::{BrokerId, PartitionIndex, TopicId, base64};
 use crate::image::{Image, PartitionView};
 use crate::refusal::{self, Refusal};
 use crate::rules::leader_eligibility::LeaderEligibility;
@@ -47,7 +48,10 @@ impl ChangeReplicas {
         let Some(topic_id) = self.topic_id else {
             return self.partition_by_index(ctx.image);
         };
-        let topic = ctx.image.topic(topic_id).ok_or_else(refusal::unknown_topic_id)?;
+        let topic = ctx
+            .image
+            .topic(topic_id)
+            .ok_or_else(|| super::unknown_topic_uuid(base64(topic_id)))?;
         let partition = topic.partition(self.index);
         partition.ok_or_else(|| refusal::no_such_partition(topic.name(), self.index))
     }
@@ -58,8 +62,13 @@ impl ChangeReplicas {
         image: &'a Image,
     ) -> Result<PartitionView<'a>, Refusal> {
         let mut matches = image.topics().filter_map(|topic| topic.partition(self.index));
-        let first_match =
-            matches.next().ok_or_else(|| refusal::no_such_partition("any topic", self.index))?;
+        let first_match = matches.next().ok_or_else(|| {
+            let text = format!(
+                "No topic has a partition {}. POST /create_partition adds one.",
+                self.index
+            );
+            Refusal::new(ResponseError::UnknownTopicOrPartition, text)
+        })?;
         match matches.next() {
             None => Ok(first_match),
             Some(second_match) => Err(refusal::invalid_request(format!(
@@ -80,19 +89,38 @@ impl ChangeReplicas {
         let mut target = reassignment::target_replicas(partition);
         let invalid_assignment = |text: String| Err(new_partitions::assignment(text));
         if self.adding.is_empty() && self.removing.is_empty() {
-            return invalid_assignment("There is nothing to add or remove.".to_owned());
+            return invalid_assignment("There is nothing to add or remove. /add_replica needs addingReplicas, and /remove_replica needs removingReplicas.".to_owned());
         }
+        let advice = format!("GET /v1/topics/{} shows the replicas.", partition.topic_name());
         for id in self.removing.iter().copied().map(BrokerId) {
             let Some(position) = target.iter().position(|replica| *replica == id) else {
-                return invalid_assignment(format!("Broker {} is not a replica.", id.0));
+                let state = if partition.removing().contains(&id) {
+                    "is being removed already, which waits until the other replicas are in the ISR"
+                } else if partition.replicas().contains(&id) {
+                    "is named twice"
+                } else {
+                    "is not a replica"
+                };
+                return invalid_assignment(format!("Broker {} {state}. {advice}", id.0));
             };
             target.remove(position);
         }
         for id in self.adding.iter().copied().map(BrokerId) {
             if target.contains(&id) {
-                return invalid_assignment(format!("Broker {} is a replica already.", id.0));
+                let state = if partition.replicas().contains(&id) {
+                    "is a replica already"
+                } else {
+                    "is named twice"
+                };
+                return invalid_assignment(format!("Broker {} {state}. {advice}", id.0));
             }
             target.push(id);
+        }
+        if target.is_empty() {
+            return invalid_assignment(
+                "A partition needs a replica. Add another one first, or delete the topic."
+                    .to_owned(),
+            );
         }
         new_partitions::check_assignment(ctx, &target, None)?;
         Ok(target)

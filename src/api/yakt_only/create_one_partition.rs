@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::change_policy::enforce_policy;
 use super::{YaktResponse, broker_ids};
-use crate::ids::{BrokerId, PARTITION_INDEX_MAX, PartitionIndex, TopicId};
+use crate::ids::{BrokerId, PartitionIndex, TopicId, base64};
 use crate::records::PartitionRecord;
-use crate::refusal::{self, Refusal};
+use crate::refusal::Refusal;
 use crate::rules::leader_eligibility::is_active;
 use crate::rules::maintenance::demotions::Demotions;
 use crate::rules::{Decision, DecisionContext, new_partitions};
@@ -33,13 +33,17 @@ impl CreateOnePartition {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<YaktResponse>, Refusal> {
-        let topic = ctx.image.topic(self.topic_id).ok_or_else(refusal::unknown_topic_id)?;
+        let topic = ctx
+            .image
+            .topic(self.topic_id)
+            .ok_or_else(|| super::unknown_topic_uuid(base64(self.topic_id)))?;
         let index = self.index;
-        if !(0..=PARTITION_INDEX_MAX).contains(&index) {
-            return Err(refusal::invalid_request("A partition's id cannot be negative."));
-        }
+        super::check_partition_index(index)?;
         if topic.partition(index).is_some() {
-            let text = format!("Topic {} has a partition {index} already.", topic.name());
+            let text = format!(
+                "Topic {} has a partition {index} already. Use another partitionId, or change this partition with /add_replica and /remove_replica.",
+                topic.name()
+            );
             return Err(Refusal::new(ResponseError::InvalidPartitions, text));
         }
         let replicas = broker_ids(&self.replicas);
@@ -73,7 +77,7 @@ impl CreateOnePartition {
                 }
                 if !is_active(ctx, *id) {
                     return invalid_assignment(format!(
-                        "The ISR includes broker {}, which is fenced.",
+                        "The ISR includes broker {}, which is fenced. Leave it out, or make it ALIVE first.",
                         id.0
                     ));
                 }

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::{YaktResponse, broker_endpoints};
 use crate::api::broker_registration::check_broker_id;
 use crate::features::{FEATURES, gate};
-use crate::ids::{BrokerId, Uuid};
+use crate::ids::{BrokerId, Uuid, base64};
+use crate::image::BrokerRegistration;
 use crate::records::{BrokerFeature, RegisterBrokerRecord};
 use crate::refusal::{self, Refusal};
 use crate::rules::leader_eligibility::metadata_version;
@@ -41,8 +42,8 @@ impl RegisterSessionlessBroker {
         if ctx.soft_state.is_busy(broker_id) {
             return Err(refusal::broker_is_busy(broker_id));
         }
-        if ctx.image.broker(broker_id).is_some() {
-            return Err(refusal::duplicate_broker_registration());
+        if let Some(broker) = ctx.image.broker(broker_id) {
+            return Err(taken_id_error(ctx, broker));
         }
         let record = RegisterBrokerRecord {
             broker_id,
@@ -59,6 +60,18 @@ impl RegisterSessionlessBroker {
             YaktResponse::Broker { incarnation_id: record.incarnation_id, broker_id: broker_id.0 };
         decide_registration(ctx, record, response)
     }
+}
+
+/// Unlike with Kafka's request, the end of a session does not free the id.
+fn taken_id_error(ctx: &DecisionContext<'_>, broker: &BrokerRegistration) -> Refusal {
+    let (id, uuid) = (broker.id.0, base64(broker.incarnation_id));
+    let advice = if ctx.image.is_sessionless(broker.id) {
+        "Use it as it is, change it with POST /register_broker_change, or remove it with DELETE /unregister_broker."
+    } else {
+        "It registered itself over Kafka's protocol, so choose another brokerId."
+    };
+    let text = format!("Broker {id} is already registered, with the internalUUID {uuid}. {advice}");
+    Refusal::new(refusal::duplicate_broker_registration().code, text)
 }
 
 /// The directory of the last sessionless broker with this id, so that the broker keeps its replicas;

@@ -21,8 +21,7 @@ use super::{YaktResponse, broker_ids};
 use crate::api::broker_registration::check_broker_id;
 use crate::api::{check_record_count, create_topics};
 use crate::ids::{
-    BrokerId, ConfigResource, Epoch, METADATA_TOPIC_ID, NO_BROKER, PARTITION_INDEX_MAX,
-    PartitionIndex, TopicId, base64,
+    BrokerId, ConfigResource, Epoch, METADATA_TOPIC_ID, NO_BROKER, PartitionIndex, TopicId, base64,
 };
 use crate::records::{ConfigRecord, PartitionRecord, Record, TopicRecord};
 use crate::refusal::{self, Refusal};
@@ -161,9 +160,7 @@ impl RestoredPartition {
         topic_id: TopicId,
     ) -> Result<PartitionRecord, Refusal> {
         let index = self.index;
-        if !(0..=PARTITION_INDEX_MAX).contains(&index) {
-            return Err(refusal::invalid_request("A partition's id cannot be negative."));
-        }
+        super::check_partition_index(index)?;
         let replicas = broker_ids(&self.replicas);
         let mut isr = broker_ids(&self.holders);
         // A holder needs no place for a new replica.

@@ -108,7 +108,7 @@ impl ActiveController<'_> {
         }
     }
 
-    /// The client gets Kafka's message, which says that all brokers are fenced even if there is none.
+    /// Many clients show only the error code, which blames the replication factor.
     fn warn_if_topic_lacks_brokers(&mut self, response: &dyn AnyResponse) {
         if has_unplaced_topic(response)
             && self.leader.ahead_image.brokers().next().is_none()

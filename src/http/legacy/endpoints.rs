@@ -17,6 +17,7 @@ use super::record_json::RecordJson;
 use crate::api::yakt_only::{
     ChangeReplicas, CreateEmptyTopic, CreateOnePartition, RegisterSessionlessBroker,
     SessionlessStatus, UpdateSessionlessBroker, YaktRequest, YaktResponse, check_permission,
+    unknown_topic_uuid,
 };
 use crate::controller::read_context::view;
 use crate::feed::PublishedState;
@@ -259,7 +260,9 @@ pub(crate) async fn get_topic_by_name(
     check_permission(&view, ApiKey::Metadata, AclOperation::Describe, AclResource::Topic(&name))?;
     check_has_log(&state)?;
     let topic = state.image.topic_by_name(&name);
-    let topic = topic.ok_or_else(|| HttpError::not_found(format!("There is no topic {name}.")))?;
+    let topic = topic.ok_or_else(|| {
+        HttpError::not_found(format!("There is no topic {name}. GET /v1/topics lists the topics."))
+    })?;
     Ok(JsonReply::at_image_end(&state.image, record_json::topic_json(topic)))
 }
 
@@ -453,7 +456,7 @@ fn parse_status(fields: &LenientFields) -> Result<Option<SessionlessStatus>, Htt
 /// A required id. Invalid text refers to no object, so it is a 404 like an unknown id.
 fn required_id(fields: &LenientFields, name: &str) -> Result<Uuid, HttpError> {
     let text = require_field(name, fields.get_text(name)?)?;
-    parse_id(&text).ok_or_else(|| HttpError::not_found(format!("No broker has the id {text}.")))
+    parse_id(&text).ok_or_else(|| refusal::unknown_broker(text).into())
 }
 
 fn parse_topic_id(fields: &LenientFields) -> Result<Option<Uuid>, HttpError> {
@@ -461,7 +464,7 @@ fn parse_topic_id(fields: &LenientFields) -> Result<Option<Uuid>, HttpError> {
         return Ok(None);
     };
     let id = parse_id(&text);
-    id.map(Some).ok_or_else(|| HttpError::not_found(format!("No topic has the id {text}.")))
+    id.map(Some).ok_or_else(|| unknown_topic_uuid(text).into())
 }
 
 fn parse_id(text: &str) -> Option<Uuid> {
