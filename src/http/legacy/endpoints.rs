@@ -3,6 +3,7 @@
 //!
 //! A record comes as `{"name": …, "fields": {…}}`. For two records, the names in the original README are
 //! accepted as well. Ids are in Kafka's base64 form; the usual form with hyphens is accepted, too.
+//! A broker id can stand for the `internalUUID` of that broker.
 
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::response::{HttpError, JsonReply};
 use crate::http::v1::deltas::poll_scheduler::PollScheduler;
 use crate::http::v1::json_views;
-use crate::ids::{ApiKey, SECURITY_PROTOCOLS as PROTOCOLS, Uuid, parse_base64};
+use crate::ids::{ApiKey, BrokerId, SECURITY_PROTOCOLS as PROTOCOLS, Uuid, parse_base64};
 use crate::image::Image;
 use crate::refusal;
 use crate::rules::authorize::{AclOperation, AclResource};
@@ -61,7 +62,7 @@ pub(crate) const CHANGE_BROKER: &str = r#"{"type": "metadata", "name": "Registra
 /// The parameter of `unregister_broker`, because many clients send no body with DELETE.
 pub(crate) const BROKER_ID: &[Parameter] = &[Parameter {
     name: "brokerId",
-    description: "The internalUUID of the broker.",
+    description: "The id or the internalUUID of the broker.",
     kind: ParameterKind::Text,
 }];
 
@@ -136,6 +137,17 @@ impl FromRequest<HttpContext> for LegacyRequest {
 }
 
 impl LegacyRequest {
+    /// The incarnation id for the field `brokerId`.
+    async fn incarnation_id(&self, fields: &LenientFields) -> Result<Uuid, HttpError> {
+        let name = require_field("brokerId", fields.get_text("brokerId")?)?;
+        if parse_id(&name).is_none() && name.parse::<i32>().is_ok() {
+            check_may_write(&self.caller)?;
+            // The broker may just have been registered through another node.
+            self.context.catch_up_with_leader().await?;
+        }
+        incarnation_id(&self.context.current_state().image, &name)
+    }
+
     /// Sends a write to the leader, if the listener accepts writes from this caller.
     async fn submit_write(
         &self,
@@ -207,10 +219,11 @@ pub(crate) async fn get_broker_by_id(
     State(context): State<HttpContext>,
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<RecordJson>, HttpError> {
-    let id = required_id(&body, "internalUUID")?;
+    let name = body.get_text("internalUUID")?.or_else(|| body.get_text("brokerId").ok()?);
+    let name = require_field("internalUUID", name)?;
     let state = context.current_state();
     check_has_log(&state)?;
-    let record = broker_record(&state.image, id)?;
+    let record = broker_record(&state.image, incarnation_id(&state.image, &name)?)?;
     Ok(JsonReply::at_image_end(&state.image, record))
 }
 
@@ -361,7 +374,7 @@ pub(crate) async fn allocate_producer_ids(
     http_request: LegacyRequest,
 ) -> Result<JsonReply<ProducerRecorded>, HttpError> {
     let fields = http_request.body.record_fields(&["ProducerIdsRecord", "ProducerIDsRecord"])?;
-    let incarnation_id = required_id(&fields, "brokerId")?;
+    let incarnation_id = http_request.incarnation_id(&fields).await?;
     let (response, state) =
         http_request.submit_write(YaktRequest::AllocateProducerIds { incarnation_id }).await?;
     let YaktResponse::ProducerIds { first: first_producer_id } = response else {
@@ -381,7 +394,7 @@ pub(crate) async fn register_broker_change(
     let names = ["RegistrationChangeBrokerRecord", "BrokerRegistrationChangeBrokerRecord"];
     let fields = http_request.body.record_fields(&names)?;
     let request = UpdateSessionlessBroker {
-        incarnation_id: required_id(&fields, "brokerId")?,
+        incarnation_id: http_request.incarnation_id(&fields).await?,
         host: fields.get_text("brokerHost")?,
         port: fields.get_number("brokerPort")?,
         security_protocol: parse_security_protocol(&fields)?,
@@ -406,7 +419,7 @@ pub(crate) struct MessageJson {
 pub(crate) async fn unregister_broker(
     http_request: LegacyRequest,
 ) -> Result<JsonReply<MessageJson>, HttpError> {
-    let incarnation_id = required_id(&http_request.body, "brokerId")?;
+    let incarnation_id = http_request.incarnation_id(&http_request.body).await?;
     let (_, state) =
         http_request.submit_write(YaktRequest::UnregisterBroker { incarnation_id }).await?;
     let id = json_views::id(incarnation_id);
@@ -453,10 +466,16 @@ fn parse_status(fields: &LenientFields) -> Result<Option<SessionlessStatus>, Htt
     }
 }
 
-/// A required id. Invalid text refers to no object, so it is a 404 like an unknown id.
-fn required_id(fields: &LenientFields, name: &str) -> Result<Uuid, HttpError> {
-    let text = require_field(name, fields.get_text(name)?)?;
-    parse_id(&text).ok_or_else(|| refusal::unknown_broker(text).into())
+/// The id in this text, or the latest incarnation of the broker with this number. Invalid text refers
+/// to no object, so it is a 404 like an unknown id.
+fn incarnation_id(image: &Image, name: &str) -> Result<Uuid, HttpError> {
+    let by_broker_id = || {
+        let id = BrokerId(name.parse().ok()?);
+        let closed_brokers = image.closed_brokers().map(|(_, broker)| broker);
+        let broker = image.broker(id).or_else(|| closed_brokers.filter(|it| it.id == id).last())?;
+        Some(broker.incarnation_id)
+    };
+    parse_id(name).or_else(by_broker_id).ok_or_else(|| refusal::unknown_broker(name).into())
 }
 
 fn parse_topic_id(fields: &LenientFields) -> Result<Option<Uuid>, HttpError> {
