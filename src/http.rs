@@ -102,7 +102,7 @@ fn all_routes() -> Vec<Route> {
             .with_required_names(&["internalUUID"])
             .with_response_type::<legacy::record_json::RecordJson>(),
         Route::post("/create_topic", Each("Create on the cluster or on the topic"), post(legacy::endpoints::create_topic))
-            .with_description("Creates a topic without partitions.")
+            .with_description("Creates a topic without partitions. Kafka's tools fail on it until /create_partition has added partition 0.")
             .with_body_example(legacy::endpoints::CREATE_TOPIC)
             .with_required_names(&["name", "fields.name"])
             .with_response_type::<legacy::endpoints::TopicCreated>(),

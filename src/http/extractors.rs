@@ -156,6 +156,11 @@ impl LenientFields {
         }
     }
 
+    /// The names of all fields.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
     /// The value of a field, unless it is absent, null or empty text.
     fn get(&self, name: &str) -> Option<&Value> {
         let is_empty = |value: &Value| {

@@ -3,3 +3,4 @@
 pub(super) mod changed_records;
 pub(super) mod endpoints;
 pub(super) mod record_json;
+mod warnings;

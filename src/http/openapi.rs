@@ -290,23 +290,33 @@ pub(super) fn openapi_document(routes: &[Route]) -> Value {
         }
     }
     schemas.insert("Error".to_owned(), error_schema());
-    let v1_routes = routes.iter().filter(|route| route.query_check().is_v1_route);
-    let responses = v1_routes.filter_map(|route| match &route.response {
-        RouteResponse::Json { component_schemas: parts, .. } => {
-            parts.first().map(|(name, _)| name.as_str())
-        }
-        RouteResponse::Bytes(_) => None,
+    let query_warnings = json!({
+        "type": "array",
+        "items": {"type": "string"},
+        "description": "Unknown parameters and values of the query, and what the response lacks; absent if there are none.",
     });
-    for name in responses.chain(["Error"]) {
-        let Some(schema) = schemas.get_mut(name).filter(|schema| schema["properties"].is_object())
-        else {
+    let write_warning = json!({
+        "type": "string",
+        "description": "Only after a write: what it has ignored, and what remains to be done.",
+    });
+    let mut add_property = |schema_name: &str, name: &str, property: &Value| {
+        if let Some(schema) =
+            schemas.get_mut(schema_name).filter(|schema| schema["properties"].is_object())
+        {
+            schema["properties"][name] = property.clone();
+        }
+    };
+    add_property("Error", query_warnings::FIELD, &query_warnings);
+    for route in routes {
+        let RouteResponse::Json { component_schemas: parts, .. } = &route.response else {
             continue;
         };
-        schema["properties"][query_warnings::FIELD] = json!({
-            "type": "array",
-            "items": {"type": "string"},
-            "description": "Unknown parameters and values of the query, and what the response lacks; absent if there are none.",
-        });
+        let (schema_name, _) = &parts[0];
+        if route.query_check().is_v1_route {
+            add_property(schema_name, query_warnings::FIELD, &query_warnings);
+        } else if !route.is_read_only {
+            add_property(schema_name, "warning", &write_warning);
+        }
     }
     let error = json!({"schema": {"$ref": "#/components/schemas/Error"}});
     json!({

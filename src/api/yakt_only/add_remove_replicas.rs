@@ -30,7 +30,7 @@ impl ChangeReplicas {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<YaktResponse>, Refusal> {
-        let view = self.find_partition(ctx)?;
+        let view = self.find_partition(ctx.image)?;
         let target = self.target_replicas(ctx, view)?;
         let change = LeaderEligibility::of(ctx).reassign(view.topic(), &view.to_owned(), &target);
         let records = change.into_iter().map(Into::into).collect();
@@ -44,14 +44,15 @@ impl ChangeReplicas {
     }
 
     /// The requested partition.
-    fn find_partition<'a>(&self, ctx: &DecisionContext<'a>) -> Result<PartitionView<'a>, Refusal> {
+    pub(crate) fn find_partition<'a>(
+        &self,
+        image: &'a Image,
+    ) -> Result<PartitionView<'a>, Refusal> {
         let Some(topic_id) = self.topic_id else {
-            return self.partition_by_index(ctx.image);
+            return self.partition_by_index(image);
         };
-        let topic = ctx
-            .image
-            .topic(topic_id)
-            .ok_or_else(|| super::unknown_topic_uuid(base64(topic_id)))?;
+        let topic =
+            image.topic(topic_id).ok_or_else(|| super::unknown_topic_uuid(base64(topic_id)))?;
         let partition = topic.partition(self.index);
         partition.ok_or_else(|| refusal::no_such_partition(topic.name(), self.index))
     }

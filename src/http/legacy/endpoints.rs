@@ -14,7 +14,8 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::record_json;
-use super::record_json::RecordJson;
+use super::record_json::{RecordJson, RecordShape};
+use super::warnings::{self, WithWarning};
 use crate::api::yakt_only::{
     ChangeReplicas, CreateEmptyTopic, CreateOnePartition, RegisterSessionlessBroker,
     SessionlessStatus, UpdateSessionlessBroker, YaktRequest, YaktResponse, check_permission,
@@ -27,6 +28,7 @@ use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{JsonObject, LenientFields, require_field};
 use crate::http::history::node_lag::check_has_log;
 use crate::http::query_parameters::{Parameter, ParameterKind};
+use crate::http::query_warnings::QueryWarnings;
 use crate::http::response::{HttpError, JsonReply};
 use crate::http::v1::deltas::poll_scheduler::PollScheduler;
 use crate::http::v1::json_views;
@@ -118,25 +120,53 @@ pub(crate) fn quorum_role(state: &PublishedState) -> &'static str {
     }
 }
 
+/// The response to a write.
+pub(super) type LegacyReply<T> = Result<JsonReply<WithWarning<T>>, HttpError>;
+
 /// A write request with its caller.
 pub(crate) struct LegacyRequest {
     context: HttpContext,
     caller: Arc<HttpCaller>,
     scheduler: PollScheduler,
     body: LenientFields,
+    /// The warnings about the write, which also go into the headers.
+    warnings: Vec<String>,
+    warning_headers: QueryWarnings,
 }
 
 impl FromRequest<HttpContext> for LegacyRequest {
     type Rejection = Response;
 
     async fn from_request(request: Request, context: &HttpContext) -> Result<Self, Response> {
-        let (Extension(caller), Extension(scheduler), JsonObject(body)) =
-            <(Extension<_>, Extension<_>, JsonObject)>::from_request(request, context).await?;
-        Ok(Self { context: context.clone(), caller, scheduler, body })
+        let (Extension(caller), Extension(scheduler), Extension(warning_headers), JsonObject(body)) =
+            <(Extension<_>, Extension<_>, Extension<_>, JsonObject)>::from_request(request, context)
+                .await?;
+        Ok(Self {
+            context: context.clone(),
+            caller,
+            scheduler,
+            body,
+            warnings: Vec::new(),
+            warning_headers,
+        })
     }
 }
 
 impl LegacyRequest {
+    /// The fields of the record in the body.
+    pub(super) fn read_record(&mut self, shape: &RecordShape) -> Result<LenientFields, HttpError> {
+        let fields = self.body.record_fields(shape.names)?;
+        self.warnings.extend(warnings::unknown_fields(&self.body, &fields, shape.fields));
+        Ok(fields)
+    }
+
+    /// The response with this result and the warnings.
+    pub(super) fn reply<T>(self, image: &Image, result: T) -> JsonReply<WithWarning<T>> {
+        let warning = (!self.warnings.is_empty()).then(|| self.warnings.join(" "));
+        self.warnings.into_iter().for_each(|warning| self.warning_headers.add(warning));
+        JsonReply::at_image_end(image, WithWarning { result, warning })
+    }
+
     /// The incarnation id for the field `brokerId`.
     async fn incarnation_id(&self, fields: &LenientFields) -> Result<Uuid, HttpError> {
         let name = require_field("brokerId", fields.get_text("brokerId")?)?;
@@ -170,10 +200,8 @@ pub(crate) struct Registered {
 }
 
 /// `POST register_broker`.
-pub(crate) async fn register_broker(
-    http_request: LegacyRequest,
-) -> Result<JsonReply<Registered>, HttpError> {
-    let fields = http_request.body.record_fields(&["RegisterBrokerRecord"])?;
+pub(crate) async fn register_broker(mut http_request: LegacyRequest) -> LegacyReply<Registered> {
+    let fields = http_request.read_record(&record_json::BROKER)?;
     let request = RegisterSessionlessBroker {
         broker_id: require_field("brokerId", fields.get_number("brokerId")?)?,
         host: fields.get_text("brokerHost")?,
@@ -193,7 +221,7 @@ pub(crate) async fn register_broker(
         return Err(unexpected_response());
     };
     let body = Registered { internal_uuid: json_views::id(incarnation_id), broker_id };
-    Ok(JsonReply::at_image_end(&state.image, body))
+    Ok(http_request.reply(&state.image, body))
 }
 
 /// The brokers that are ALIVE.
@@ -247,18 +275,17 @@ pub(crate) struct TopicCreated {
 }
 
 /// `POST create_topic`.
-pub(crate) async fn create_topic(
-    http_request: LegacyRequest,
-) -> Result<JsonReply<TopicCreated>, HttpError> {
-    let fields = http_request.body.record_fields(&["TopicRecord"])?;
+pub(crate) async fn create_topic(mut http_request: LegacyRequest) -> LegacyReply<TopicCreated> {
+    let fields = http_request.read_record(&record_json::TOPIC)?;
     let name = require_field("name", fields.get_text("name")?)?;
     let request = CreateEmptyTopic { name: name.clone() };
     let (response, state) = http_request.submit_write(YaktRequest::CreateTopic(request)).await?;
     let YaktResponse::Topic { topic_id } = response else {
         return Err(unexpected_response());
     };
+    http_request.warnings.extend(state.image.topic(topic_id).and_then(warnings::incomplete_topic));
     let body = TopicCreated { topic_name: name, topic_uuid: json_views::id(topic_id) };
-    Ok(JsonReply::at_image_end(&state.image, body))
+    Ok(http_request.reply(&state.image, body))
 }
 
 /// `POST get_topic_by_name`.
@@ -289,9 +316,9 @@ pub(crate) struct PartitionChanged {
 
 /// `POST create_partition`.
 pub(crate) async fn create_partition(
-    http_request: LegacyRequest,
-) -> Result<JsonReply<PartitionChanged>, HttpError> {
-    let fields = http_request.body.record_fields(&["PartitionRecord"])?;
+    mut http_request: LegacyRequest,
+) -> LegacyReply<PartitionChanged> {
+    let fields = http_request.read_record(&record_json::PARTITION)?;
     let request = CreateOnePartition {
         topic_id: parse_topic_id(&fields)?
             .ok_or_else(|| HttpError::bad_request("topicUUID is missing."))?,
@@ -300,33 +327,34 @@ pub(crate) async fn create_partition(
         isr: fields.get_numbers("ISR")?,
         leader: fields.get_number("leader")?,
     };
-    change_partition(&http_request, YaktRequest::CreatePartition(request)).await
+    let (topic_id, partition_id) = (request.topic_id, request.index);
+    let (_, state) = http_request.submit_write(YaktRequest::CreatePartition(request)).await?;
+    http_request.warnings.extend(state.image.topic(topic_id).and_then(warnings::incomplete_topic));
+    Ok(http_request.reply(&state.image, PartitionChanged { partition_id }))
 }
 
 /// `POST add_replica`.
-pub(crate) async fn add_replica(
-    http_request: LegacyRequest,
-) -> Result<JsonReply<PartitionChanged>, HttpError> {
-    let fields = http_request.body.record_fields(&["PartitionRecord"])?;
+pub(crate) async fn add_replica(mut http_request: LegacyRequest) -> LegacyReply<PartitionChanged> {
+    let fields = http_request.read_record(&record_json::PARTITION)?;
     let adding_replicas = fields.get_numbers("addingReplicas")?;
-    move_replicas(&http_request, &fields, adding_replicas, Vec::new()).await
+    move_replicas(http_request, &fields, adding_replicas, Vec::new()).await
 }
 
 /// `POST remove_replica`.
 pub(crate) async fn remove_replica(
-    http_request: LegacyRequest,
-) -> Result<JsonReply<PartitionChanged>, HttpError> {
-    let fields = http_request.body.record_fields(&["PartitionRecord"])?;
+    mut http_request: LegacyRequest,
+) -> LegacyReply<PartitionChanged> {
+    let fields = http_request.read_record(&record_json::PARTITION)?;
     let removing_replicas = fields.get_numbers("removingReplicas")?;
-    move_replicas(&http_request, &fields, Vec::new(), removing_replicas).await
+    move_replicas(http_request, &fields, Vec::new(), removing_replicas).await
 }
 
 async fn move_replicas(
-    http_request: &LegacyRequest,
+    mut http_request: LegacyRequest,
     fields: &LenientFields,
     adding_replicas: Vec<i32>,
     removing_replicas: Vec<i32>,
-) -> Result<JsonReply<PartitionChanged>, HttpError> {
+) -> LegacyReply<PartitionChanged> {
     let mut request = ChangeReplicas {
         topic_id: parse_topic_id(fields)?,
         index: require_field("partitionId", fields.get_number("partitionId")?)?,
@@ -344,18 +372,10 @@ async fn move_replicas(
             move || unresolved_request.partition_by_index(&state.image).map(|view| view.topic_id());
         request.topic_id = Some(http_request.scheduler.run_search(false, search).await??);
     }
-    change_partition(http_request, YaktRequest::MoveReplicas(request)).await
-}
-
-async fn change_partition(
-    http_request: &LegacyRequest,
-    change: YaktRequest,
-) -> Result<JsonReply<PartitionChanged>, HttpError> {
-    let (response, state) = http_request.submit_write(change).await?;
-    let YaktResponse::Partition { index } = response else {
-        return Err(unexpected_response());
-    };
-    Ok(JsonReply::at_image_end(&state.image, PartitionChanged { partition_id: index }))
+    let (_, state) = http_request.submit_write(YaktRequest::MoveReplicas(request.clone())).await?;
+    let partition = request.find_partition(&state.image).ok();
+    http_request.warnings.extend(partition.and_then(warnings::waiting_reassignment));
+    Ok(http_request.reply(&state.image, PartitionChanged { partition_id: request.index }))
 }
 
 /// A block of producer ids that was given.
@@ -371,9 +391,9 @@ pub(crate) struct ProducerRecorded {
 
 /// `POST record_producer`.
 pub(crate) async fn allocate_producer_ids(
-    http_request: LegacyRequest,
-) -> Result<JsonReply<ProducerRecorded>, HttpError> {
-    let fields = http_request.body.record_fields(&["ProducerIdsRecord", "ProducerIDsRecord"])?;
+    mut http_request: LegacyRequest,
+) -> LegacyReply<ProducerRecorded> {
+    let fields = http_request.read_record(&record_json::PRODUCER_IDS)?;
     let incarnation_id = http_request.incarnation_id(&fields).await?;
     let (response, state) =
         http_request.submit_write(YaktRequest::AllocateProducerIds { incarnation_id }).await?;
@@ -384,15 +404,14 @@ pub(crate) async fn allocate_producer_ids(
         producer_id: first_producer_id,
         broker_uuid: json_views::id(incarnation_id),
     };
-    Ok(JsonReply::at_image_end(&state.image, body))
+    Ok(http_request.reply(&state.image, body))
 }
 
 /// `POST register_broker_change`.
 pub(crate) async fn register_broker_change(
-    http_request: LegacyRequest,
-) -> Result<JsonReply<RecordJson>, HttpError> {
-    let names = ["RegistrationChangeBrokerRecord", "BrokerRegistrationChangeBrokerRecord"];
-    let fields = http_request.body.record_fields(&names)?;
+    mut http_request: LegacyRequest,
+) -> LegacyReply<RecordJson> {
+    let fields = http_request.read_record(&record_json::BROKER_CHANGE)?;
     let request = UpdateSessionlessBroker {
         incarnation_id: http_request.incarnation_id(&fields).await?,
         host: fields.get_text("brokerHost")?,
@@ -404,7 +423,7 @@ pub(crate) async fn register_broker_change(
     let YaktResponse::Broker { incarnation_id, .. } = response else {
         return Err(unexpected_response());
     };
-    Ok(JsonReply::at_image_end(&state.image, broker_record(&state.image, incarnation_id)?))
+    Ok(http_request.reply(&state.image, broker_record(&state.image, incarnation_id)?))
 }
 
 /// A sentence for people.

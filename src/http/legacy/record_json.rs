@@ -11,6 +11,61 @@ use crate::image::{
     PartitionView, ProducerBlock, TopicView,
 };
 
+/// A record as requests have it.
+pub(super) struct RecordShape {
+    /// The accepted names.
+    pub(super) names: &'static [&'static str],
+    /// Its fields, with those that only the server sets: programs send whole records.
+    pub(super) fields: &'static [&'static str],
+}
+
+pub(super) const BROKER: RecordShape = RecordShape {
+    names: &["RegisterBrokerRecord"],
+    fields: &[
+        "brokerId",
+        "brokerHost",
+        "brokerPort",
+        "securityProtocol",
+        "brokerStatus",
+        "rackId",
+        "internalUUID",
+        "epoch",
+        "brokerEpoch",
+    ],
+};
+pub(super) const BROKER_CHANGE: RecordShape = RecordShape {
+    names: &["RegistrationChangeBrokerRecord", "BrokerRegistrationChangeBrokerRecord"],
+    fields: &[
+        "brokerId",
+        "brokerHost",
+        "brokerPort",
+        "securityProtocol",
+        "brokerStatus",
+        "epoch",
+        "brokerEpoch",
+    ],
+};
+pub(super) const TOPIC: RecordShape =
+    RecordShape { names: &["TopicRecord"], fields: &["name", "topicUUID"] };
+pub(super) const PARTITION: RecordShape = RecordShape {
+    names: &["PartitionRecord"],
+    fields: &[
+        "partitionId",
+        "topicUUID",
+        "replicas",
+        "ISR",
+        "removingReplicas",
+        "addingReplicas",
+        "leader",
+        "partitionEpoch",
+        "leaderEpoch",
+    ],
+};
+pub(super) const PRODUCER_IDS: RecordShape = RecordShape {
+    names: &["ProducerIdsRecord", "ProducerIDsRecord"],
+    fields: &["brokerId", "brokerEpoch", "producerId"],
+};
+
 /// A record in its envelope.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct RecordJson {
