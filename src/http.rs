@@ -127,6 +127,11 @@ fn all_routes() -> Vec<Route> {
             .with_body_example(legacy::endpoints::REMOVE_REPLICA)
             .with_required_names(&["name", "fields.partitionId"])
             .with_response_type::<legacy::endpoints::PartitionChanged>(),
+        Route::post("/alter_partition", Cluster(ApiKey::AlterPartition, ClusterAction), post(legacy::alter_partition::alter_partition))
+            .with_description("Reports the ISR of a partition whose leader was registered over HTTP. That can complete a reassignment.")
+            .with_body_example(legacy::alter_partition::EXAMPLE)
+            .with_required_names(&["name", "fields.topicUUID", "fields.partitionId", "fields.partitionEpoch"])
+            .with_response_type::<legacy::endpoints::PartitionChanged>(),
         Route::post("/record_producer", Cluster(ApiKey::AllocateProducerIds, ClusterAction), post(legacy::endpoints::allocate_producer_ids))
             .with_alias("/register_producer")
             .with_description("Allocates a block of 1,000 producer ids to a broker and gives its first.")

@@ -15,6 +15,7 @@ use super::auth::authorization::HttpCaller;
 use super::response::{HttpError, JsonReply, WriteError};
 use crate::api::yakt_only::required_acls::{ClusterPermissions, check_cluster_permissions};
 use crate::api::yakt_only::{DryRunRequest, DryRunResult, YaktRequest, YaktResponse};
+use crate::api::{WriteRequest, erase};
 use crate::controller::BoxedFuture;
 use crate::controller::cluster_health_monitor::HealthMonitor;
 use crate::controller::leader_router::{KafkaRequest, LeaderRouter};
@@ -144,7 +145,7 @@ impl HttpContext {
     }
 
     /// In `yakt observe`, refuses every write, and a request for the leader while the state is outdated.
-    fn check_observer(&self, writes: bool) -> Result<(), Refusal> {
+    pub(super) fn check_observer(&self, writes: bool) -> Result<(), Refusal> {
         let state = self.current_state();
         match &state.divergence {
             _ if state.quorum.node_id >= 0 => Ok(()),
@@ -165,6 +166,28 @@ impl HttpContext {
         let result = tokio::time::timeout(WRITE_TIMEOUT, self.leader.change(change, caller)).await;
         let reply = result.ok().flatten().ok_or_else(refusal::outcome_unknown)?;
         Ok((YaktResponse::of(reply.result)?, self.state_with(reply.offset)?))
+    }
+
+    /// The same for a request of Kafka's protocol.
+    pub(super) async fn submit_kafka_write<R: WriteRequest>(
+        &self,
+        request: R,
+        version: i16,
+        caller: Caller,
+    ) -> Result<(R::Response, Arc<PublishedState>), WriteError> {
+        let api = ApiKey::try_from(R::KEY).map_err(|()| refusal::internal())?;
+        let mut body = BytesMut::new();
+        request.encode(&mut body, version).map_err(|_| refusal::internal())?;
+        let kafka_request =
+            KafkaRequest { api, version, body: body.split().freeze(), caller: caller.into() };
+        let reply =
+            tokio::time::timeout(WRITE_TIMEOUT, self.leader.write(kafka_request, erase(request)))
+                .await;
+        let reply = reply.ok().flatten().ok_or_else(refusal::outcome_unknown)?;
+        // The response of another node is only available as bytes.
+        let encoding = reply.result.map_err(|(refusal, _)| refusal)?.append_to(&mut body, version);
+        let response = encoding.and_then(|()| R::Response::decode(&mut body.freeze(), version));
+        Ok((response.map_err(|_| refusal::internal())?, self.state_with(reply.offset)?))
     }
 
     /// The current state, if it includes the write with this end offset.

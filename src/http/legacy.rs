@@ -3,4 +3,5 @@
 pub(super) mod changed_records;
 pub(super) mod endpoints;
 pub(super) mod record_json;
+pub(super) mod alter_partition;
 mod warnings;

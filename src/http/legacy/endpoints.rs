@@ -125,8 +125,8 @@ pub(super) type LegacyReply<T> = Result<JsonReply<WithWarning<T>>, HttpError>;
 
 /// A write request with its caller.
 pub(crate) struct LegacyRequest {
-    context: HttpContext,
-    caller: Arc<HttpCaller>,
+    pub(super) context: HttpContext,
+    pub(super) caller: Arc<HttpCaller>,
     scheduler: PollScheduler,
     body: LenientFields,
     /// The warnings about the write, which also go into the headers.
@@ -311,7 +311,7 @@ pub(crate) async fn get_topic_by_name(
 #[serde(rename_all = "camelCase")]
 pub(crate) struct PartitionChanged {
     /// Its index.
-    partition_id: i32,
+    pub(super) partition_id: i32,
 }
 
 /// `POST create_partition`.
@@ -497,7 +497,7 @@ fn incarnation_id(image: &Image, name: &str) -> Result<Uuid, HttpError> {
     parse_id(name).or_else(by_broker_id).ok_or_else(|| refusal::unknown_broker(name).into())
 }
 
-fn parse_topic_id(fields: &LenientFields) -> Result<Option<Uuid>, HttpError> {
+pub(super) fn parse_topic_id(fields: &LenientFields) -> Result<Option<Uuid>, HttpError> {
     let Some(text) = fields.get_text("topicUUID")? else {
         return Ok(None);
     };

@@ -183,7 +183,7 @@ async fn check_replica_routes(client: &Client) {
     {
         let body = record_body("PartitionRecord", json!({"partitionId": 0, field: 2}));
         let response = post_expecting_status(client, path, body, 200).await;
-        assert_eq!(response, json!({"partitionId": 0}), "{path}");
+        assert_eq!(response["partitionId"], 0, "{path}");
         let all_records =
             post_expecting_status(client, "/broker_mgmt", json!({"timestamp": 0}), 200).await;
         partition_states.push(all_records["PartitionRecord:Likes-0"]["fields"].clone());

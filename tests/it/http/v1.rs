@@ -324,7 +324,7 @@ async fn dry_run_changes_nothing_on_any_route() {
             ),
         }
     }
-    assert_eq!(refused_count, 10, "all of the original endpoints that write, in each spelling");
+    assert_eq!(refused_count, 11, "all of the original endpoints that write, in each spelling");
     assert_eq!(client.post("/create_topic?dryRun=true", &create_topic_body("x")).await.status, 400);
     assert_eq!(
         client.post("/create_topic?dry_run=false&_=1", &create_topic_body("x")).await.status,
