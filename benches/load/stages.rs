@@ -15,6 +15,7 @@ mod large;
 mod load;
 mod tls_load;
 mod maintenance;
+mod many_polls;
 mod moves;
 mod observe;
 mod policy;
@@ -67,6 +68,8 @@ pub(crate) enum Stage {
     Metadata,
     /// A thousand programs poll for changes
     Polls,
+    /// One change reaches 10,000 waiting polls or streams
+    ManyPolls,
     /// Streams of changes
     History,
     /// A thousand brokers send heartbeats
@@ -216,6 +219,7 @@ async fn measure_stage(
         Stage::Three => load::measure_three_nodes(subject, env, workload, results).await,
         Stage::Propagate => propagate::measure_propagation(subject, env, workload, results).await,
         Stage::Scale => scale::measure_scaling(subject, env, workload, results).await,
+        Stage::ManyPolls => many_polls::measure_many_polls(env, results).await,
         Stage::History => history::measure_history(subject, env, workload, results).await,
         Stage::Fencing => fencing::measure_fencing(subject, env, results).await,
         Stage::PowerLoss => power_loss::measure_power_loss(env, results).await,

@@ -40,8 +40,11 @@ const TABLES: &[(&str, &str, &[&str])] = &[
         "fleet.10m.rack.status", "fleet.10m.fenced", "fleet.10m.elections",
     ]),
     (BENCHMARKS, "reads", &[
-        "deltas.large.all", "past.one", "past.several.rss", "metadata.8.create", "reads.write.max", "polls.deltas.p99",
-        "polls.deltas.write.p99", "backup.share",
+        "deltas.large.all", "past.one", "past.several.rss", "metadata.8.create", "reads.write.max", "backup.share",
+    ]),
+    (BENCHMARKS, "polls", &[
+        "many.deltas.all", "many.deltas.write", "many.deltas.http_write", "many.deltas.kb",
+        "many.watch.all", "many.watch.write", "many.watch.http_write", "many.watch.kb",
     ]),
 ];
 

@@ -20,8 +20,6 @@ use crate::stats::Samples;
 const CLIENTS: u32 = 1_000;
 /// `broker_mgmt` does not wait for changes, so its clients poll at this interval.
 const BROKER_MGMT_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause after a response of `/v1/deltas` without changes, which a node near its limit of connections sends at once.
-const EMPTY_RESPONSE_DELAY: Duration = Duration::from_millis(100);
 /// The time in which the clients send their first polls, before the changes begin.
 const START_DELAY: Duration = Duration::from_millis(300);
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -137,7 +135,6 @@ async fn poll_until_deadline(
         let topic_number = response.number_after_text(NAME_PREFIX);
         deliveries.extend(topic_number.map(|topic_number| Delivery { topic_number, received_at }));
         due_at = match route {
-            Route::Deltas if topic_number.is_none() => received_at + EMPTY_RESPONSE_DELAY,
             Route::Deltas => received_at,
             Route::BrokerMgmt => received_at.max(due_at + BROKER_MGMT_INTERVAL),
         };
