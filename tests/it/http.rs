@@ -3,6 +3,7 @@
 pub(crate) mod broker_configs;
 mod client;
 mod deltas;
+mod first_use;
 mod follower;
 mod https;
 mod limits;
@@ -20,3 +21,4 @@ mod authorization;
 mod schema;
 mod sizes;
 mod v1;
+mod views_agree;

@@ -15,12 +15,12 @@ fn broker_body(id: i32, port: &str) -> String {
     record_body("RegisterBrokerRecord", fields)
 }
 
-fn record_body(name: &str, fields: Value) -> String {
+pub(super) fn record_body(name: &str, fields: Value) -> String {
     json!({"type": "metadata", "name": name, "fields": fields, "timestamp": 1700000000}).to_string()
 }
 
 /// Posts, expects this status, and gives back the answer.
-async fn post_expecting_status(
+pub(super) async fn post_expecting_status(
     client: &Client,
     path: &str,
     body: impl ToString,
