@@ -59,8 +59,8 @@ def install_programs(folder: Path, yakt: Path) -> str:
         libraries = f"$(echo {DEBIAN}/usr/lib/*-linux-gnu)"
         write_script(place / Path(program).name, f'LD_LIBRARY_PATH={libraries} exec {DEBIAN}/usr/{program} "$@"')
     write_script(place / "python3", f'exec {target}/schemathesis/bin/python "$@"')
-    # The suite's binary stands for the release build.
-    write_script(place / "cargo", '[ "$*" = "run --release" ] && exec yakt')
+    # The suite's binary stands for the build of cargo.
+    write_script(place / "cargo", '[ "$*" = run ] && exec yakt')
     write_script(place / "kafka-server-stop.sh", "exec systemctl stop kafka")
     return f"{place}:/usr/sbin:/usr/bin:/sbin:/bin"
 

@@ -91,9 +91,12 @@ class Examples:
         names = sorted({host for block in self.blocks for host in block.hosts})
         self.network = Network(folder, names, install_programs(folder, ARGUMENTS.yakt))
 
-    def run(self) -> None:
+    def run(self, passes: int) -> None:
+        """Runs all blocks so many times. A page that is repeated must have removed its cluster at its end."""
         try:
-            for block in self.blocks:
+            for block in self.blocks * passes:
+                if block is self.blocks[0]:
+                    self.written.clear()
                 begun = time.monotonic()
                 try:
                     self.do(block)
@@ -238,7 +241,8 @@ def main() -> None:
         begun = time.monotonic()
         folder = ARGUMENTS.folder.resolve() / names[-1].removesuffix(".md")
         examples = Examples(folder, pages.steps(names), ARGUMENTS.verbose)
-        examples.run()
+        # New users repeat their first steps, so nothing that these leave may get in the way.
+        examples.run(passes=2 if names == ["README.md"] else 1)
         print(f"{', '.join(names)}: {time.monotonic() - begun:.0f} s", flush=True)
         passed += examples.passed
         failures += examples.failures
