@@ -297,7 +297,10 @@ SECTIONS = [
     "## Health and metrics",
     (
         "## Original API\n\nThese routes read and [write single records](../programs.md#the-original-endpoints). Some have two spellings. "
-        "New programs should use `/v1` and Kafka's protocol. The following calls fail:\n\n" + "\n".join(ORIGINAL_ERRORS)
+        "New programs should use `/v1` and Kafka's protocol. Each route that takes a broker's `internalUUID` also takes its id.\n\n"
+        "A successful write has the field `warning` and the header `YAKt-Warning` if it has ignored an unknown field, if its topic has no partitions "
+        "or a gap in their ids, or if its reassignment waits for a broker that was registered over HTTP.\n\n"
+        "The following calls fail:\n\n" + "\n".join(ORIGINAL_ERRORS)
     ),
 ]
 
@@ -384,7 +387,9 @@ class Calls:
         # policy.md has these examples.
         if method == "PUT":
             return ""
-        body, query = self.arguments(method, path, operation)
+        return self.call(method, path, *self.arguments(method, path, operation))
+
+    def call(self, method: str, path: str, body: Json, query: str) -> str:
         url = path.replace("{name}", "orders").replace("/brokers/{id}/", "/brokers/2/") + query
         url = url.replace("/controllers/{id}/", "/controllers/3000/")
         status, answer = self.node.request(method, url, body)
@@ -406,7 +411,12 @@ class Calls:
         if not 200 <= status < 300:
             raise SystemExit(f"the example {method} {url} fails with {status}: {answer}")
         command = f"$ curl -s {option}'http://127.0.0.1:5012{url}'{data}"
-        return "\n".join(f"    {it}" for it in [command, *lines])
+        example = "\n".join(f"    {it}" for it in [command, *lines])
+        if path == "/create_topic":
+            # No example leaves a topic without partitions.
+            fields = self.partition | {"topicUUID": json.loads(answer)["topicUUID"]}
+            example += "\n" + self.call(method, "/create_partition", record("PartitionRecord", fields), "")
+        return example
 
     def arguments(self, method: str, path: str, operation: Json) -> tuple[Json, str]:
         """The body and the query of a call that succeeds."""
@@ -419,6 +429,9 @@ class Calls:
             "/get_topic_by_name": {"topic_name": "orders"},
             "/create_partition": record("PartitionRecord", self.partition | {"partitionId": 1}),
             "/add_replica": record("PartitionRecord", {"partitionId": 0, "topicUUID": self.topic, "addingReplicas": 2}),
+            "/alter_partition": record(
+                "PartitionRecord", {"partitionId": 0, "topicUUID": self.topic, "partitionEpoch": 1, "ISR": [1, 2]}
+            ),
             "/remove_replica": record(
                 "PartitionRecord", {"partitionId": 0, "topicUUID": self.topic, "removingReplicas": [2]}
             ),
