@@ -69,7 +69,7 @@ impl Image {
     }
 
     /// Whether reading all of [`changes_in_order`](Self::changes_in_order) is known to be short work: there
-    /// are at most `count_max` newer records and as many tombstones, and no index is further behind.
+    /// are at most `count_max` changes and as many tombstones, and no index is further behind.
     pub(crate) fn has_few_changes_since(
         &self,
         after_offset: Offset,
@@ -90,9 +90,11 @@ impl Image {
             }
             _ => indexes.tokens.is_near_indexed_version(last_change_offset, count_max),
         };
-        self.end_offset.abs_diff(after_offset + 1) <= count_max as u64
-            && self.deleted_since(after_offset, ObjectKinds::ALL).nth(count_max).is_none()
+        let has_few_records = self.end_offset.abs_diff(after_offset + 1) <= count_max as u64;
+        self.deleted_since(after_offset, ObjectKinds::ALL).nth(count_max).is_none()
             && self.changed_map_kinds(after_offset, kinds).all(is_index_near)
+            && (has_few_records
+                || self.changes_in_order(after_offset, kinds, None).nth(count_max).is_none())
     }
 
     /// False if no object of these kinds changed or was deleted after this offset. It searches no map.

@@ -260,6 +260,7 @@ fn poll_near_log_end_costs_proportionally_to_change_count() {
     assert!(!is_short(after_offset), "the configurations have no index yet");
     count_page_visits(&image, after_offset, CHANGES_MAX);
     assert!(is_short(after_offset) && !is_short(after_offset - 1_000));
+    assert!(image.has_few_changes_since(-1, ObjectKinds::BROKER, SHORT_SEARCH_MAX));
 
     let (visits, page) = count_page_visits(&image, after_offset, CHANGES_MAX);
     assert!(page.change_count == 2 && visits < 50, "{visits} for {} changes", page.change_count);
