@@ -33,6 +33,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::auth::authorization::ConnectionInfo;
 use super::connection_activity::ConnectionActivity;
+use super::turn_queue::{NextRequestTurn, TurnQueue};
 use crate::environment::{TcpListener, TcpStream};
 use crate::security::ListenerSecurity;
 use crate::settings::listeners::HttpListener;
@@ -188,6 +189,8 @@ async fn serve_connection(
     let shutdown = ShutdownSignal(stop.clone());
     let router = TowerToHyperService::new(acceptor.router.clone());
     let request_activity = Arc::clone(&activity);
+    let next_request_turn = Arc::new(NextRequestTurn::default());
+    let turn_for_responses = Arc::clone(&next_request_turn);
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(Arc::clone(&connection_info));
         request.extensions_mut().insert(shutdown.clone());
@@ -195,9 +198,14 @@ async fn serve_connection(
         let response = router.call(request);
         let activity = Arc::clone(&request_activity);
         activity.note_request();
-        response.inspect(move |response: &Result<Response, Infallible>| {
+        let next_request_turn = Arc::clone(&turn_for_responses);
+        response.inspect(move |result: &Result<Response, Infallible>| {
+            let Ok(response) = result.as_ref().map_err(|never| *never);
+            if let Some(queue) = response.extensions().get::<TurnQueue>() {
+                next_request_turn.enqueue(queue);
+            }
             // A response of unknown length, such as a watch, is in progress even while it sends nothing.
-            if response.as_ref().is_ok_and(|response| response.size_hint().exact().is_some()) {
+            if response.size_hint().exact().is_some() {
                 activity.note_response();
             }
         })
@@ -211,6 +219,7 @@ async fn serve_connection(
         acceptor,
         connection_info: info_for_handshake,
         activity,
+        next_request_turn,
     };
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -238,6 +247,7 @@ struct IdentifiedStream {
     acceptor: Arc<HttpAcceptor>,
     connection_info: Arc<ConnectionInfo>,
     activity: Arc<ConnectionActivity>,
+    next_request_turn: Arc<NextRequestTurn>,
 }
 
 impl AsyncRead for IdentifiedStream {
@@ -246,7 +256,9 @@ impl AsyncRead for IdentifiedStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Self { stream, acceptor, connection_info, activity } = self.get_mut();
+        let Self { stream, acceptor, connection_info, activity, next_request_turn } =
+            self.get_mut();
+        ready!(next_request_turn.poll_turn(cx));
         let read_result = ready!(Pin::new(&mut *stream).poll_read(cx, buffer));
         activity.note_read();
         if let (Some(tls), Some(certificates)) = (&acceptor.security.tls, stream.certificates()) {

@@ -3,7 +3,7 @@
 
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, OnceLock};
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll, Wake, Waker, ready};
 
 use tokio::sync::{mpsc, oneshot};
 
@@ -46,6 +46,30 @@ impl TurnQueue {
             spawn(grant_turns(receiver));
             sender
         })
+    }
+}
+
+/// Holds back the next request of a connection until its turn. Programs poll again at once, and
+/// reading a poll costs more than answering it. So a change first reaches all waiting polls.
+#[derive(Default)]
+pub(super) struct NextRequestTurn(Mutex<Option<oneshot::Receiver<()>>>);
+
+impl NextRequestTurn {
+    /// Puts the connection behind the tasks that are in this queue now.
+    pub(super) fn enqueue(&self, queue: &TurnQueue) {
+        let (grant, turn) = oneshot::channel();
+        request_turn(queue.sender(), grant);
+        *lock(&self.0) = Some(turn);
+    }
+
+    /// Ready if the connection may read.
+    pub(super) fn poll_turn(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut pending_turn = lock(&self.0);
+        if let Some(turn) = &mut *pending_turn {
+            let _ = ready!(Pin::new(turn).poll(cx));
+            *pending_turn = None;
+        }
+        Poll::Ready(())
     }
 }
 
@@ -104,6 +128,21 @@ mod tests {
             longest_wait
         });
         other_task.await.expect("the task ends")
+    }
+
+    #[tokio::test]
+    async fn next_request_is_read_after_the_earlier_turns() {
+        let queue = TurnQueue::default();
+        let [first, second] = <[NextRequestTurn; 2]>::default();
+        let may_read = |turn: &NextRequestTurn| {
+            turn.poll_turn(&mut Context::from_waker(Waker::noop())).is_ready()
+        };
+        assert!(may_read(&first));
+        first.enqueue(&queue);
+        second.enqueue(&queue);
+        assert!(!may_read(&first));
+        std::future::poll_fn(|cx| second.poll_turn(cx)).await;
+        assert!(may_read(&first) && may_read(&second));
     }
 
     #[tokio::test]

@@ -308,7 +308,9 @@ pub(crate) async fn get_deltas(
         {
             lag.warn(&warnings);
         }
-        Ok(response)
+        // The connection of a waiting poll reads its next request in turn (`NextRequestTurn`).
+        let queue = (!wait.is_zero()).then(|| Extension(scheduler.turns().clone()));
+        Ok((queue, response))
     }))
 }
 
