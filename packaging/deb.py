@@ -7,6 +7,7 @@ import subprocess
 from pathlib import Path
 
 import linking
+import manual_pages
 
 HERE = Path(__file__).resolve().parent
 CONFIGURATION = ["/etc/yakt/controller.properties", "/etc/default/yakt"]
@@ -44,6 +45,8 @@ def lay_out(tree, program, speaks, notices):
     put(HERE / "debian/default", "etc/default/yakt")
     put(HERE / "yakt.service", "usr/lib/systemd/system/yakt.service")
     put(HERE / "alerts.yml", "usr/share/doc/yakt/alerts.yml")
+    for name, page in manual_pages.by_path().items():
+        put(page, name)
     write(notices.encode(), "usr/share/doc/yakt/copyright")
     write(say("completions", "bash"), "usr/share/bash-completion/completions/yakt")
     write(say("completions", "zsh"), "usr/share/zsh/vendor-completions/_yakt")

@@ -8,6 +8,8 @@ import tarfile
 from datetime import datetime, timezone
 from pathlib import Path
 
+import manual_pages
+
 HERE = Path(__file__).resolve().parent
 # As in Apache's container image.
 USER = 1000
@@ -45,6 +47,7 @@ def layer(program, libraries, notices):
     files["usr/bin/yakt"] = (0o755, program.read_bytes())
     files |= {name: (0o755, library.read_bytes()) for name, library in libraries.items()}
     files["usr/share/doc/yakt/copyright"] = (0o644, notices.encode())
+    files |= {name: (0o644, page.read_bytes()) for name, page in manual_pages.by_path().items()}
     # The group of all files is 0, with which OpenShift runs a user of any id.
     owned = {DATA: 0o770, MOUNTED: 0o755, SECRETS: 0o750}
     folders = {str(above) for name in [*files, *owned, "tmp/x"] for above in Path(name).parents}

@@ -57,6 +57,12 @@ def of_before(package, folder):
     return folder / "before.deb"
 
 
+def pages_in_messages() -> set[str]:
+    """The pages of the manual that the source names, by their paths in a package."""
+    source = "".join(file.read_text() for file in (HERE.parent / "src").rglob("*.rs"))
+    return {f"usr/share/doc/yakt/{page}" for page in re.findall(r"docs/[\w/-]+\.md", source)}
+
+
 def the_package(folder, system, first, second):
     """Installed, started, upgraded while it runs, removed."""
     inside = system.root / "tmp/packages"
@@ -67,6 +73,8 @@ def the_package(folder, system, first, second):
     status, said = install(first)
     assert status == 0, said
     holds("the installation", said, "edit /etc/yakt/controller.properties")
+    listed_files = system.must("dpkg", "--listfiles", "yakt")
+    assert all(page in listed_files for page in pages_in_messages()), listed_files
     rights = system.must("stat", "-c", "%U:%G %a", "/var/lib/yakt", "/etc/yakt/controller.properties")
     assert rights.split("\n")[:2] == ["yakt:yakt 750", "root:yakt 640"], rights
 
@@ -335,6 +343,7 @@ def the_image(folder, image):
     root = folder / "image"
     config = unpacked(image, root)
     assert config["User"] == "1000", "runAsNonRoot takes no name"
+    assert all((root / page).is_file() for page in pages_in_messages())
     data = config["WorkingDir"]
     mount("--bind", root, root)
     # As every engine does.
