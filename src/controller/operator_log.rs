@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use crate::controller::{BackgroundTask, ChangeSource, Proposal, ProposalOutcome, RecordOrigin};
-use crate::describe::{PreviousState, ResourceNames, describe_changes_by};
+use crate::describe::{PreviousState, ResourceNames, describe_changes_by, many};
 use crate::ids::{ApiKey, BrokerId, Epoch, Millis, Offset};
 use crate::image::Image;
 use crate::records::Record;
@@ -259,13 +259,13 @@ impl BatchLogLine {
                 Some(&mut previous_state),
             );
             let last_offset = first_offset + i64::from(*count) - 1;
-            let mut line = Self {
-                first_offset,
-                last_offset,
-                origins: vec![(*count, origin.clone())],
-                batch_and_image: None,
-            }
-            .to_string();
+            // The text of the change names the controller, which is also its author.
+            let mut line = if is_own_registration(origin) && !changes.is_empty() && *count == 1 {
+                format!("offset {first_offset}")
+            } else {
+                let origins = vec![(*count, origin.clone())];
+                Self { first_offset, last_offset, origins, batch_and_image: None }.to_string()
+            };
             let texts: Vec<_> =
                 changes.iter().take(CHANGES_MAX).map(|change| change.text.as_str()).collect();
             let text = texts.join("; ");
@@ -296,6 +296,7 @@ impl fmt::Display for BatchLogLine {
         }
         for (index, (records, origin)) in self.origins.iter().take(ORIGINS_MAX).enumerate() {
             let separator = if index == 0 { "" } else { "," };
+            let records = many(*records as usize, "record");
             write!(f, "{separator} {records} by {}", OriginText(origin))?;
         }
         if self.origins.len() > ORIGINS_MAX {
@@ -303,6 +304,12 @@ impl fmt::Display for BatchLogLine {
         }
         Ok(())
     }
+}
+
+/// YAKt's controllers register over their own connections, without a user.
+fn is_own_registration(origin: &RecordOrigin) -> bool {
+    origin.source == ChangeSource::Kafka(ApiKey::ControllerRegistration)
+        && &*origin.principal == ANONYMOUS
 }
 
 /// An origin as readable text.
@@ -318,10 +325,7 @@ impl fmt::Display for OriginText<'_> {
             ChangeSource::Command => write!(f, "a yakt command")?,
             ChangeSource::BackgroundTask(_) => return write!(f, "the controller itself"),
         }
-        // YAKt's controllers register over their own connections, without a user.
-        if *source == ChangeSource::Kafka(ApiKey::ControllerRegistration)
-            && &**principal == ANONYMOUS
-        {
+        if is_own_registration(self.0) {
             return write!(f, " of a controller");
         }
         write!(f, " of {}", escape_line(principal))?;
@@ -404,11 +408,11 @@ mod tests {
             origins: origins(clients),
             batch_and_image: None,
         };
-        let single_origin_line = "offset 7: 2 by CreateTopics of User:bob (a)";
+        let single_origin_line = "offset 7: 2 records by CreateTopics of User:bob (a)";
         assert_eq!(line(7, &["a"]).to_string(), single_origin_line);
         let several = line(16, &["a", "b", "c", "d", "e"]).to_string();
-        let expected = "offsets 7 to 16: 2 by CreateTopics of User:bob (a), 2 by CreateTopics of User:bob (b), \
-                        2 by CreateTopics of User:bob (c) and 2 more";
+        let expected = "offsets 7 to 16: 2 records by CreateTopics of User:bob (a), 2 records by CreateTopics of User:bob (b), \
+                        2 records by CreateTopics of User:bob (c) and 2 more";
         assert_eq!(several, expected);
     }
 
