@@ -228,6 +228,11 @@ fn format_demotion(report: &DemotionReport, is_dry_run: bool, lists_all: bool) -
     let others: Vec<_> = others.copied().map(BrokerId).collect();
     let others = (!others.is_empty()).then(|| nodes_text("broker", &others));
     lines.extend(others.map(|others| format!("Also demoted: {others}.")));
+    // A follower stays in the ISR for replica.lag.time.max.ms after it has stopped to fetch.
+    if is_dry_run && report.brokers.iter().any(|broker| broker.moving_count > 0) {
+        lines
+            .push("Records with acks=1 that a new leader has not copied would be lost.".to_owned());
+    }
     lines.extend(is_dry_run.then(|| "Nothing was changed. With --yes, this begins.".to_owned()));
     lines.join("\n")
 }

@@ -84,7 +84,8 @@ fn cli_checks_broker_stop_demotes_and_cancels_demotion() {
     assert_eq!(as_json, node.get_json("/v1/brokers/101,102/can-stop"));
     assert_eq!((run_command("can-stop 9").0, run_command("demote 101 --wait").0), (1, 1));
 
-    let plan = "Broker 101 leads 1 partition; 1 leader would move.\nNothing was changed. With --yes, this begins.\n";
+    let plan = "Broker 101 leads 1 partition; 1 leader would move.\nRecords with acks=1 that a new leader has not copied would be lost.\n\
+                Nothing was changed. With --yes, this begins.\n";
     assert_eq!(run_command("demote 101"), (0, plan.to_owned()));
     assert_eq!(node.get_json("/v1/health")["problems"], json!([]));
     let expected =
