@@ -195,11 +195,13 @@ fn describe_obstacle(
     match cause {
         FactorObstacle::StopsWrites { count, min_isr } => format!(
             "they have fewer replicas than min.insync.replicas={min_isr}, so they would reject writes with acks=all during \
-             the copy. Set min.insync.replicas={count} for the topic until the change has ended"
+             the copy. Set min.insync.replicas={count} for the topic while all its replicas are in sync, \
+             and keep that until the change has ended"
         ),
         FactorObstacle::BelowMinIsr(min_isr) => {
             format!(
-                "that is below min.insync.replicas={min_isr}. Lower that setting for the topic, or cancel the change"
+                "that is below min.insync.replicas={min_isr}. Lower that setting for the topic while all \
+                 its replicas are in sync, or cancel the change"
             )
         }
         FactorObstacle::TooFewBrokers => format!(

@@ -72,11 +72,12 @@ impl MoveDelay {
             ),
             Self::StopsWrites => format!(
                 "{name} has fewer replicas than min.insync.replicas, so it would reject writes with acks=all \
-                 during the copy. Set min.insync.replicas={} for its topic",
+                 during the copy. Set min.insync.replicas={} for its topic, while all replicas of the topic are in sync",
                 partition.replica_count()
             ),
             Self::BelowMinIsr => format!(
-                "{name} would have fewer replicas than min.insync.replicas. Lower that setting for its topic"
+                "{name} would have fewer replicas than min.insync.replicas. Lower that setting for its topic, \
+                 while all replicas of the topic are in sync"
             ),
             Self::KeepsFewerRecords(id) => format!(
                 "{name} is protected, and broker {} would keep fewer of its records. Set the key that differs on the topic, or \
