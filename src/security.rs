@@ -37,7 +37,7 @@ use crate::settings::{Settings, listener_security};
 use crate::sockets::ConnectionStream;
 use crate::tls::{StoreEvent, Tls, TlsUse};
 pub use bearer_tokens::TokenValidator;
-pub(crate) use dial::{HandshakeRejection, HandshakeTimeout};
+pub(crate) use dial::{HandshakeRejection, HandshakeTimeout, RefusedCertificate};
 pub use login_token::LoginTokenSource;
 use name_resolver::NameResolver;
 pub use peer_public_keys::ClientKey;

@@ -36,8 +36,23 @@ pub(crate) struct HandshakeTimeout;
 
 /// TLS or the login has failed at this address, for a reason that one side has given.
 #[derive(Debug, thiserror::Error)]
-#[error("{0} refuses this node")]
+#[error("{0}")]
 pub(crate) struct HandshakeRejection(String);
+
+/// This node does not accept the certificate of the server.
+#[derive(Debug, thiserror::Error)]
+#[error("{text}")]
+pub(crate) struct RefusedCertificate {
+    text: String,
+    has_expired: bool,
+}
+
+impl RefusedCertificate {
+    /// Whether the cause of this error is that the server's certificate or its CA has expired.
+    pub(crate) fn is_expiry(error: &anyhow::Error) -> bool {
+        error.downcast_ref::<Self>().is_some_and(|refusal| refusal.has_expired)
+    }
+}
 
 /// The connection has ended during the TLS handshake.
 #[derive(Debug, thiserror::Error)]
@@ -85,8 +100,10 @@ pub(super) async fn connect_and_authenticate(
     stream.map_err(|error| {
         if is_interruption(&error) {
             error.context(format!("{} did not complete the handshake", join(host, *port)))
+        } else if error.is::<RefusedCertificate>() {
+            error.context(HandshakeRejection(format!("{} is not trusted", join(host, *port))))
         } else {
-            error.context(HandshakeRejection(join(host, *port)))
+            error.context(HandshakeRejection(format!("{} refuses this node", join(host, *port))))
         }
     })
 }
@@ -96,6 +113,19 @@ fn is_interruption(error: &anyhow::Error) -> bool {
     error.is::<HandshakeTimeout>()
         || error.is::<TlsInterrupted>()
         || error.downcast_ref().is_some_and(|error| !is_error_of_tls(error))
+}
+
+fn classify_tls_error(error: &io::Error) -> anyhow::Error {
+    use rustls::CertificateError::{Expired, ExpiredContext};
+    let text = describe_tls_error(error);
+    match error.get_ref().and_then(|inner_error| inner_error.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(cause)) => {
+            let has_expired = matches!(cause, Expired | ExpiredContext { .. });
+            RefusedCertificate { text, has_expired }.into()
+        }
+        _ if is_error_of_tls(error) => anyhow!(text),
+        _ => TlsInterrupted(text).into(),
+    }
 }
 
 /// rustls reports its own errors and the alerts of the peer with this kind. All others are those of the socket.
@@ -125,10 +155,7 @@ async fn authenticate_stream(
                 name.with_context(|| format!("{host} is not a valid host name for a certificate"))?;
             let handshake = TlsConnector::from(tls.client()).connect(name, socket);
             let connect_result = timeout(step_timeout, handshake).await.map_err(silence_error)?;
-            let stream = connect_result.map_err(|error| {
-                let text = describe_tls_error(&error);
-                if is_error_of_tls(&error) { anyhow!(text) } else { TlsInterrupted(text).into() }
-            })?;
+            let stream = connect_result.map_err(|error| classify_tls_error(&error))?;
             ConnectionStream::Tls(Box::new(stream.into()))
         }
     };
@@ -168,6 +195,16 @@ async fn exchange_frame(stream: &mut ConnectionStream, frame: &[u8]) -> Result<O
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn expiry_is_told_from_other_refusals_of_a_certificate() {
+        use rustls::CertificateError::{Expired, UnknownIssuer};
+        for (cause, expected) in [(Expired, true), (UnknownIssuer, false)] {
+            let error = io::Error::new(io::ErrorKind::InvalidData, rustls::Error::from(cause));
+            let error = classify_tls_error(&error).context(HandshakeRejection(String::new()));
+            assert_eq!(RefusedCertificate::is_expiry(&error), expected);
+        }
+    }
 
     #[test]
     fn only_a_reason_from_the_peer_is_a_refusal() {

@@ -184,6 +184,7 @@ fn remedy(kind: FailureKind) -> &'static str {
         FailureKind::FailedLogin => {
             "Correct the login or the certificates in the file of yakt.moves.client.config"
         }
+        FailureKind::ExpiredCertificate => "Replace it, because clients refuse it too",
         FailureKind::WrongAddress => {
             "Correct its advertised.listeners, or name another listener in yakt.moves.listener.name"
         }

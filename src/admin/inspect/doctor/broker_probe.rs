@@ -21,7 +21,7 @@ use crate::client::kafka_client::KafkaClient;
 use crate::ids::{BrokerId, TopicId};
 use crate::image::{BrokerRegistration, Image, PartitionCursor, PartitionView};
 use crate::rules::maintenance::leader_transfer::has_online_directory;
-use crate::security::ConnectionSecurity;
+use crate::security::{ConnectionSecurity, RefusedCertificate};
 
 /// Most topics that are checked on one broker. It logs each denial.
 const TOPICS_PER_BROKER_MAX: usize = 1_000;
@@ -33,6 +33,7 @@ pub(super) enum FailureKind {
     NoListener,
     Unreachable,
     FailedLogin,
+    ExpiredCertificate,
     WrongAddress,
     NoClusterPermission,
     NoTopicPermission,
@@ -95,6 +96,10 @@ impl BrokerProbe<'_> {
         let listener = self.connector.find_listener(&broker.end_points, self.security);
         listener.map_err(|error| FailureKind::NoListener.because(error))?;
         self.connector.connect(&broker.end_points, self.security).await.map_err(|error| {
+            if RefusedCertificate::is_expiry(&error) {
+                return FailureKind::ExpiredCertificate
+                    .because("its certificate or its CA has expired");
+            }
             // `security/dial.rs` gives this context to every failure before the handshake.
             let is_unreachable = error.to_string().ends_with("cannot be reached");
             let kind =
