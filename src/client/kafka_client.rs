@@ -38,7 +38,9 @@ const ROUND_TRIPS: usize = 5;
 /// Maximum size of a response.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The error if a listener closes the connection without a response.
-const CLOSED: &str = "it closed the connection; it may require TLS or authentication (--command-config), or be a removed controller without a leader";
+const CLOSED: &str = "it closed the connection; it may require TLS or authentication (--command-config), or be a new or removed controller without a leader";
+/// The error if it has responded before, which rules out TLS. ApiVersions needs no login.
+const CLOSED_AFTER_RESPONSE: &str = "it closed the connection; it may be a new or removed controller without a leader, or require a login (--command-config)";
 /// Version of Metadata requests: the first that can name no topics and prevent their creation.
 pub(crate) const METADATA_VERSION: i16 = 12;
 /// The first version of DescribeQuorum with the addresses of the voters; Kafka 3.9 added it.
@@ -160,6 +162,7 @@ pub(crate) struct KafkaClient {
     stream: ConnectionStream,
     /// The node's address, for messages.
     pub(crate) address: String,
+    has_responded: bool,
 }
 
 impl KafkaClient {
@@ -172,7 +175,7 @@ impl KafkaClient {
         let endpoint = Endpoint { name: String::new(), host, port };
         let _pending = AwaitedResponse::begin_at(&address);
         let stream = security.connect(&[endpoint], CONNECT_TIMEOUT).await?;
-        Ok(Self { stream, address })
+        Ok(Self { stream, address, has_responded: false })
     }
 
     /// Sends a request in this version and returns the response.
@@ -213,6 +216,7 @@ impl KafkaClient {
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {
                 bail!("no answer came in time")
             }
+            length if self.has_responded => length.context(CLOSED_AFTER_RESPONSE)?,
             length => length.context(CLOSED)?,
         };
         let is_http = length.to_be_bytes() == *b"HTTP";
@@ -228,6 +232,7 @@ impl KafkaClient {
         let response = transfer::read_bytes(&mut self.stream, length, RESPONSE_TIMEOUT).await?;
         let mut response = Bytes::from(response);
         ResponseHeader::decode(&mut response, R::Response::header_version(version))?;
+        self.has_responded = true;
         Ok(response)
     }
 
