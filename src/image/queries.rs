@@ -96,6 +96,17 @@ impl Image {
     pub fn topics(&self) -> impl Iterator<Item = TopicView<'_>> {
         self.topics_from("")
     }
+    /// The number of topics without partitions, or with a gap in their indexes.
+    pub(crate) fn incomplete_topic_count(&self) -> usize {
+        self.topics.incomplete_count
+    }
+    /// These topics in the order of names. If there are any, it can read all topics.
+    pub(crate) fn incomplete_topics(&self) -> impl Iterator<Item = TopicView<'_>> {
+        let slots = self.topics.slots_from_name("").filter(|slot| self.topics.is_incomplete(*slot));
+        slots
+            .take(self.incomplete_topic_count())
+            .filter_map(|slot| TopicView::from_slot(self, slot))
+    }
     /// The topics named `name` or later, in the order of names.
     pub fn topics_from(&self, name: &str) -> impl Iterator<Item = TopicView<'_>> + use<'_> {
         self.topics.slots_from_name(name).filter_map(|slot| TopicView::from_slot(self, slot))

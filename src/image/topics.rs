@@ -27,6 +27,8 @@ pub(super) struct TopicsImage {
     split_runs: OrdMap<u32, Arc<Vec<Run>>>,
     pub(super) partitions: PartitionTable,
     topic_count: usize,
+    /// The number of topics for which [`Self::is_incomplete`] holds.
+    pub(super) incomplete_count: usize,
     /// The topic of the last record, which is tried first.
     last_topic_slot: u32,
 }
@@ -71,6 +73,7 @@ impl TopicsImage {
         self.rows.push(TopicRow { id, last_change_offset, first_slot: 0, partition_count: 0 });
         self.by_id.insert(id, slot);
         self.topic_count += 1;
+        self.incomplete_count += 1;
         self.last_topic_slot = slot;
         Ok(())
     }
@@ -83,6 +86,7 @@ impl TopicsImage {
         let id = record.topic_id;
         let topic = self.find_by_id(id).ok_or(ApplyError::UnknownTopic(id))?;
         let name = self.name(topic).to_owned();
+        self.incomplete_count -= usize::from(self.is_incomplete(topic));
         let slots: Vec<u32> = self.partition_slots(topic).collect();
         let removed_partitions = slots.iter().filter_map(|slot| self.partitions.remove(*slot, id));
         let partitions = removed_partitions.collect();
@@ -108,7 +112,9 @@ impl TopicsImage {
             Some(slot) => self.partitions.replace_partition(slot, &value, stamp),
             None => {
                 let slot = self.partitions.push(topic, &value, stamp);
+                self.incomplete_count -= usize::from(self.is_incomplete(topic));
                 self.add_partition_slot(topic, value.index, slot);
+                self.incomplete_count += usize::from(self.is_incomplete(topic));
             }
         }
         Ok(())
@@ -272,6 +278,14 @@ impl TopicsImage {
             Some(run) => run.first_index.saturating_add(run.partition_count as i32),
             None => self.rows.get(topic).map_or(0, |row| row.partition_count as i32),
         }
+    }
+
+    /// Whether the topic has no partitions, or a gap in their indexes.
+    pub(super) fn is_incomplete(&self, topic: u32) -> bool {
+        self.rows.get(topic).is_some_and(|row| {
+            let count = row.partition_count as i32;
+            count == 0 || row.is_split() && self.next_partition_index(topic) != count
+        })
     }
 
     /// Adds the position of a new partition.
