@@ -31,6 +31,10 @@ pub(crate) struct QuorumObservation {
     pub(crate) joining_members: Vec<BrokerId>,
     /// The result of the last request to each other member. A request begins every two seconds.
     pub(crate) contacts: BTreeMap<BrokerId, PeerContact>,
+    /// While this node waits to create a quorum: the last answer of each other initial voter.
+    pub(crate) initial_contacts: BTreeMap<BrokerId, PeerContact>,
+    /// The initial voters of this node, and the last ones that each of the others has sent.
+    pub(crate) initial_voter_lists: BTreeMap<BrokerId, String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -27,9 +27,13 @@ use super::membership::add_remove_voters::VoterManager;
 use super::membership::detect_quorum_shutdown::QuorumShutdown;
 use super::membership::observers::{FetchedDataSink, ObserverFeed};
 use super::membership::status_request;
-use super::openraft_types::{TypeConfig, Vote, log_term};
+use super::openraft_types::{TypeConfig, Vote, kafka_node_id, log_term};
 use super::peers::identity_check::PeerIdentities;
 use super::peers::replication_receiver::ReplicationReceiver;
+use crate::locks::lock;
+
+/// Enough for nine voters with the longest host names.
+const VOTER_LIST_CHARS_MAX: usize = 2_500;
 
 pub(super) struct PeerServer {
     pub(super) raft: Raft<TypeConfig, StateMachine>,
@@ -271,6 +275,7 @@ impl PeerServer {
         // Only an empty node names its voters, and it remembers nothing. So the first election needs no further exchange.
         if !is_initialized && !voters.is_empty() {
             self.identities.hard_states().note_informant(header.from.node_id);
+            self.note_initial_voters(header.from.node_id, &voters);
         }
         // With this answer, a node that knows of a log helps no node of any release to begin another one.
         let signs = self.identities.signs();
@@ -278,6 +283,17 @@ impl PeerServer {
         let has_same_voters = voters == self.voters_text && !knows_log;
         let hello = HelloResponse { is_empty: !is_initialized, has_same_voters, is_only_voter };
         Ok(self.acceptance_response(|out| peer_messages::write_hello_response(out, hello)))
+    }
+
+    /// Keeps the list of an initial voter, so that the health can show how it differs.
+    fn note_initial_voters(&self, sender: u64, voters: &str) {
+        let (own_id, sender) = (self.identities.local_key().node_id, kafka_node_id(sender));
+        let mut observed = lock(self.identities.observation());
+        if observed.initial_contacts.contains_key(&sender) {
+            let shorten = |text: &str| text.chars().take(VOTER_LIST_CHARS_MAX).collect();
+            observed.initial_voter_lists.insert(sender, shorten(voters));
+            observed.initial_voter_lists.insert(kafka_node_id(own_id), shorten(&self.voters_text));
+        }
     }
 
     fn handle_formats(&self, header: &PeerRequestHeader, input: &mut ByteReader) -> Result<Bytes> {

@@ -9,12 +9,13 @@ use tokio::time::Instant;
 
 use super::status_request;
 use crate::ids::{BrokerId, Voter};
-use crate::observations::quorum_observation::HOW_TO_BEGIN_AGAIN;
+use crate::observations::quorum_observation::{HOW_TO_BEGIN_AGAIN, PeerContact};
 use crate::quorum::bootstrap_rule::{BootstrapObstacle, VoterState, may_begin};
 use crate::quorum::encoding::peer_messages::{HelloResponse, PeerStatus, ReplicaKey};
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::{Member, kafka_node_id, raft_node_id};
 use crate::quorum::peers::configured_addresses::configured_members;
+use crate::quorum::peers::connect::contact_after;
 use crate::quorum::peers::hello::{RESPONSE_TIMEOUT, send_hello};
 use crate::quorum::peers::identity_check::{PeerIdentities, PeerReply};
 use crate::quorum::peers::peer_connection::PeerConnection;
@@ -35,6 +36,22 @@ pub(crate) struct VoterResponse {
 
 /// The answers of the other voters; an error says why there is none.
 pub(crate) type HelloResponses = BTreeMap<u64, Result<VoterResponse>>;
+
+/// What the answer of an initial voter means for the health.
+pub(super) fn initial_contact(response: &Result<VoterResponse>) -> PeerContact {
+    let VoterResponse { peer_reply, hello, .. } = match response {
+        Ok(response) => response,
+        Err(error) => return contact_after(error),
+    };
+    match (peer_reply.status, hello) {
+        (PeerStatus::Accepted, Some(HelloResponse { has_same_voters: true, .. })) => {
+            PeerContact::Answers
+        }
+        (PeerStatus::OtherIdentity, Some(_)) => PeerContact::OtherDirectory,
+        (PeerStatus::OtherIdentity | PeerStatus::OtherCluster, _) => PeerContact::OtherNode,
+        _ => PeerContact::Rejects,
+    }
+}
 
 /// Asks all other voters. With `log`, voters without data also say how they were formatted.
 pub(crate) async fn query_voters(

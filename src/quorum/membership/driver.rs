@@ -13,7 +13,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::bootstrap_check::{WaitReason, query_voters};
+use super::bootstrap_check::{WaitReason, initial_contact, query_voters};
 use super::machine::{
     MemberFacts, MemberSetup, MemberTask, MembershipMachine, Stage, StartCondition, TaskOutcome,
 };
@@ -142,6 +142,11 @@ impl MembershipDriver {
         observed.is_no_member = !facts.is_member;
         observed.log_holder = facts.signs.log_holder.map(kafka_node_id);
         observed.nearby_log = machine.setup.nearby_log.clone().filter(|_| !facts.has_log);
+        let survey = machine.survey.iter().filter(|_| machine.stage == Stage::Forming);
+        observed.initial_contacts = survey
+            .flat_map(|survey| &survey.initial_voters)
+            .map(|(id, response)| (kafka_node_id(*id), initial_contact(response)))
+            .collect();
         observed.voter_sets =
             voter_sets.map(|set| set.iter().copied().map(kafka_node_id).collect()).collect();
         observed.joining_members =
