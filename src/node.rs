@@ -346,7 +346,7 @@ fn start_controller(
     };
     let moves = MoveService::new(
         Arc::clone(&clock),
-        broker_sizes::LogDirsClient::new_size_source(settings),
+        broker_sizes::LogDirsClient::new_size_source(settings, health.observations(), &clock),
     );
     let leader = LeaderRouter {
         moves: Arc::clone(&moves),

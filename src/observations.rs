@@ -2,6 +2,7 @@
 //! here. The node owns one [`NodeObservations`], and passes it to the parts that observe or decide.
 
 mod broker_listeners;
+pub(crate) mod broker_measurement;
 mod ended_processes;
 pub(crate) mod explanation;
 mod failed_logins;
@@ -15,6 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use self::broker_listeners::BrokerListeners;
+use self::broker_measurement::BrokerMeasurement;
 use self::ended_processes::EndedProcesses;
 use self::failed_logins::FailedLogins;
 use self::node_findings::NodeFindings;
@@ -37,6 +39,8 @@ pub(crate) struct NodeObservations {
     /// For how long the metadata of each broker has stood still, by its heartbeats.
     pub(crate) metadata_standstill_ms: Mutex<BTreeMap<BrokerId, i64>>,
     pub(crate) broker_listeners: BrokerListeners,
+    /// `None` until a broker has been asked for its sizes.
+    pub(crate) broker_measurement: Mutex<Option<BrokerMeasurement>>,
     pub(crate) ended_processes: EndedProcesses,
     /// The principals whose broker requests were accepted, and those whose requests the ACLs denied.
     pub(crate) broker_logins: BrokerLogins,

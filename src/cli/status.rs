@@ -1,5 +1,8 @@
 //! `yakt status`: shows whether quorum, brokers and partitions are healthy, on one screen.
 
+mod line_wrapping;
+mod problem_list;
+
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -8,6 +11,8 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 
+use self::line_wrapping::{terminal_width, wrap_lines};
+use self::problem_list::{format_problems_and_steps, format_problems_with_hints};
 use super::backup::parse_bounded_duration;
 use super::cluster_args::ClusterArgs;
 use super::waiting::TimeLimit;
@@ -20,7 +25,7 @@ use crate::client::kafka_client::BootstrapControllers;
 use crate::describe::many;
 use crate::ids::{BrokerId, listed};
 use crate::observations::observer_report::ObserverReport;
-use crate::rules::health::{HealthProblem, ProblemKind, causes_first};
+use crate::rules::health::{HealthNote, ProblemKind, next_steps};
 use crate::settings::Settings;
 use crate::text_escaping::escape_line;
 
@@ -36,6 +41,9 @@ pub(super) struct StatusArgs {
     /// Wait until the cluster is healthy, also while no controller answers; at most for this time, such as 10m.
     #[arg(long, value_name = "TIME", value_parser = parse_bounded_duration)]
     wait: Option<Option<Duration>>,
+    /// Show all evidence and all remedies of each problem, also the fallbacks.
+    #[arg(short, long)]
+    verbose: bool,
     /// Print the status as JSON, for scripts.
     #[arg(long)]
     json: bool,
@@ -62,17 +70,18 @@ pub(super) fn run_status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     print_line(&if args.json {
         format_json(&status, &details, &probed_voters)?
     } else {
-        format_status(&status, &details, &probed_voters)
+        let text = format_status(&status, &details, &probed_voters, args.verbose);
+        terminal_width().map(|width| wrap_lines(&text, width)).unwrap_or(text)
     })?;
     let is_healthy = status.health.problems.is_empty();
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::from(EXIT_UNHEALTHY) })
 }
 
-/// What the command prints without `--json`.
+/// What the command prints with `--verbose`.
 pub(super) fn status_text(cluster: &ClusterArgs) -> anyhow::Result<String> {
     let (status, details, probed_voters) =
         block_on(fetch_status(cluster, &find_source(cluster)?))??;
-    Ok(format_status(&status, &details, &probed_voters))
+    Ok(format_status(&status, &details, &probed_voters, true))
 }
 
 /// The listeners to ask. It fails only for invalid arguments and files, and at the end of `--timeout`.
@@ -112,7 +121,7 @@ async fn fetch_status(
 /// The fields of `/v1/health`, and what the screen shows.
 fn format_json(
     status: &ClusterStatus,
-    StatusDetails { observer, versions, claims, remedies, notes, .. }: &StatusDetails,
+    StatusDetails { observer, versions, claims, remedies, causes, notes, .. }: &StatusDetails,
     probed_voters: &[ProbedVoter],
 ) -> anyhow::Result<String> {
     let quorum = status.quorum.as_ref().map(|quorum| {
@@ -141,6 +150,8 @@ fn format_json(
         "problems": health.problems,
         "claims": claims,
         "remedies": remedies,
+        "steps": next_steps(remedies),
+        "causes": causes,
         "moves": health.moves,
         "cluster_id": status.cluster_id,
         "quorum": quorum,
@@ -152,7 +163,7 @@ fn format_json(
         document["observer"] = serde_json::to_value(observer)?;
     }
     if !notes.is_empty() {
-        document["notes"] = json!(notes);
+        document["notes"] = notes.iter().map(HealthNote::full_text).collect();
     }
     if !probed_voters.is_empty() {
         document["probed_voters"] = serde_json::to_value(probed_voters)?;
@@ -165,6 +176,7 @@ fn format_status(
     status: &ClusterStatus,
     details: &StatusDetails,
     probed_voters: &[ProbedVoter],
+    is_verbose: bool,
 ) -> String {
     let observer = details.observer.as_ref();
     let mut text = format!("Cluster     {}\n", escape_line(&status.cluster_id));
@@ -193,25 +205,19 @@ fn format_status(
     if status.quorum.is_none() && observer.is_none() {
         text += "Note        Without a leader, these figures are from one controller's copy, and can be outdated.\n";
     }
-    text.extend(details.notes.iter().map(|note| format!("Note        {}\n", escape_line(note))));
+    text.extend(
+        details
+            .notes
+            .iter()
+            .map(|note| format!("Note        {}\n", escape_line(&note.full_text()))),
+    );
     text.extend(observer.map(format_observer_report));
     text.extend(health.moves.iter().map(|moves| format!("Moves       {}\n", escape_line(moves))));
     if health.problems.is_empty() {
         return text + "Cluster is healthy.";
     }
-    text += "Problems";
-    for problem in causes_first(&health.problems, &details.remedies) {
-        let HealthProblem { severity, count, summary, hint, objects, .. } = problem;
-        let mut names = objects.join(", ");
-        if !objects.is_empty() {
-            let more = count.saturating_sub(objects.len());
-            let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-            names = format!(": {names}{more}");
-        }
-        let title = format!("{:8}  {summary}{names}", severity.name());
-        text += &format!("\n  {}\n            {}", escape_line(&title), escape_line(hint));
-    }
-    text
+    let format = if is_verbose { format_problems_with_hints } else { format_problems_and_steps };
+    text + "Problems\n" + &format(&health.problems, details).join("\n")
 }
 
 /// The lines about a cluster whose controllers are Apache's.
@@ -338,6 +344,8 @@ fn format_ids(list: &[BrokerId]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::rules::health::NoteKind;
+    use crate::rules::health::assessment_tests::assess_three_brokers_down;
 
     fn voter_status(id: i32, lag: i64, behind_ms: Option<i64>) -> VoterStatus {
         VoterStatus { id: BrokerId(id), address: Some(format!("c{id}:9093")), lag, behind_ms }
@@ -369,11 +377,11 @@ mod tests {
             Brokers     2 of 2 are alive
             Partitions  12 in 2 topics; 0 without a leader, 0 with replicas out of sync
             Cluster is healthy."#]]
-        .assert_eq(&format_status(&status, &StatusDetails::default(), &[]));
+        .assert_eq(&format_status(&status, &StatusDetails::default(), &[], false));
 
         let versions = [(1, "0.3.0 (commit 1)".to_owned()), (3, "0.3.0 (commit 1)".to_owned())];
         let details = StatusDetails { versions: versions.into(), ..StatusDetails::default() };
-        let text = format_status(&status, &details, &[]);
+        let text = format_status(&status, &details, &[], false);
         assert!(text.contains("\nVersion     0.3.0 (commit 1) on 1, 3; unknown on 2\n"), "{text}");
 
         let quorum = status.quorum.as_mut().unwrap();
@@ -400,7 +408,7 @@ mod tests {
                         Check whether broker 102 runs. If it does not, start it. If it does, see its log, and check its connection to the controllers.
               warning   2 controllers are behind the leader: 2, 3
                         Check whether controllers 2, 3 run. If one does not, start it. If it does, check its host for pauses and a hanging disk, and DNS and the firewalls at both ends."#]]
-        .assert_eq(&format_status(&status, &StatusDetails::default(), &[]));
+        .assert_eq(&format_status(&status, &StatusDetails::default(), &[], false));
         let json: serde_json::Value =
             serde_json::from_str(&format_json(&status, &StatusDetails::default(), &[]).unwrap())
                 .unwrap();
@@ -408,13 +416,63 @@ mod tests {
         assert_eq!(json["problems"][2]["name"], "fenced_brokers");
 
         let leaderless_status = ClusterStatus::default().with_health(None);
-        let text = format_status(&leaderless_status, &StatusDetails::default(), &[]);
+        let text = format_status(&leaderless_status, &StatusDetails::default(), &[], false);
         assert!(
             text.contains("Quorum      no leader\n")
                 && text.contains("can be outdated")
                 && text.contains("metadata writes"),
             "{text}"
         );
+    }
+
+    #[test]
+    fn outage_of_three_brokers_fits_on_one_screen() {
+        let voters = [1, 2, 3].map(|id| voter_status(id, 0, Some(0))).into();
+        let status = ClusterStatus {
+            cluster_id: "abc".to_owned(),
+            quorum: Some(QuorumStatus {
+                leader: BrokerId(1),
+                epoch: 3,
+                is_by_leader: true,
+                now: 0,
+                voters,
+            }),
+            brokers: (1..=6).map(|id| (BrokerId(id), [1, 3, 6].contains(&id))).collect(),
+            topics: 2,
+            partitions: 24,
+            leaderless: 12,
+            under_replicated: 24,
+            ..ClusterStatus::default()
+        };
+        let versions = [1, 2, 3].map(|id| (id, "0.3.0 (commit 1)".to_owned())).into();
+        let details = StatusDetails { versions, ..StatusDetails::default() };
+        let (status, details) = status.with_assessment(Some(assess_three_brokers_down()), details);
+        let text = wrap_lines(&format_status(&status, &details, &[], false), 80);
+        expect_test::expect![[r#"
+            Cluster     abc
+            Quorum      node 1 leads in epoch 3; 3 of 3 voters are up to date
+                        1  c1:9093  leads
+                        2  c2:9093  follows
+                        3  c3:9093  follows
+            Version     0.3.0 (commit 1) on 1, 2, 3
+            Brokers     3 of 6 are alive; fenced: 1, 3, 6
+            Partitions  24 in 2 topics; 12 without a leader, 24 with replicas out of sync
+            Problems
+              warning   1 rack is down: c
+              warning   3 brokers are down (fenced): 1, 3, 6
+              critical  12 partitions are offline (no leader): clickstream-0, clickstream-1…
+              critical  12 partitions are below min.insync.replicas: payments.authorized-0…
+              warning   24 partitions are under-replicated: clickstream-0, clickstream-1…
+            Next steps
+              1. Check the power and network of brokers 3, 6.
+              2. Start broker 3.
+              3. Start brokers 1, 6, or check their connections to the controllers.
+              4. If partitions stay offline, read the plan of `yakt elect`.
+            Fallbacks   replace broker, elect leaders (can lose data; see --verbose)"#]]
+        .assert_eq(&text);
+        assert!(text.split_whitespace().count() <= 150 && text.lines().count() <= 24);
+        let verbose_text = format_status(&status, &details, &[], true);
+        assert!(details.remedies.iter().all(|remedy| verbose_text.contains(&remedy.text)));
     }
 
     /// Controllers of earlier releases, and Apache's, send such text unchanged.
@@ -438,10 +496,10 @@ mod tests {
         };
         let details = StatusDetails {
             observer: Some(observer),
-            notes: vec![text()],
+            notes: vec![NoteKind::ClaimedBroker.with_text(text())],
             ..StatusDetails::default()
         };
-        let output = format_status(&status, &details, &[]);
+        let output = format_status(&status, &details, &[], false);
         assert_eq!(output.matches(r"a\nb").count(), 9, "{output}");
     }
 

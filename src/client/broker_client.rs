@@ -13,9 +13,11 @@ use super::kafka_client::{KafkaClient, client_security, hide_joined_secrets, rea
 use crate::environment::spawn_blocking;
 use crate::ids::security_protocol;
 use crate::locks::lock;
+use crate::observations::NodeObservations;
 use crate::records::BrokerEndpoint;
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
+use crate::time_and_random::Clock;
 
 /// The client configuration and its certificates are read again after this time.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
@@ -27,6 +29,8 @@ pub(crate) struct BrokerConnector {
     /// For connections without a client configuration. They share its look-ups of names.
     plain_security: ConnectionSecurity,
     cached_security: Arc<Mutex<Option<(Instant, ConnectionSecurity)>>>,
+    /// Where `query_log_dirs` notes the faults that it sees.
+    pub(super) observations: Option<(Arc<NodeObservations>, Arc<dyn Clock>)>,
 }
 
 impl BrokerConnector {
@@ -36,8 +40,18 @@ impl BrokerConnector {
             settings: Arc::clone(settings),
             plain_security: ConnectionSecurity::none(),
             cached_security: Arc::default(),
+            observations: None,
         };
         settings.yakt_moves_sizes.then_some(connector)
+    }
+
+    /// Lets the health know what the requests for sizes show.
+    pub(crate) fn with_observations(
+        self,
+        observations: &Arc<NodeObservations>,
+        clock: &Arc<dyn Clock>,
+    ) -> Self {
+        Self { observations: Some((Arc::clone(observations), Arc::clone(clock))), ..self }
     }
 
     /// [`Self::security`] with an error that any client may read.

@@ -16,6 +16,8 @@ use crate::api::message_schemas::LOG_DIRS_RESPONSE;
 use crate::environment::spawn_blocking;
 use crate::ids::BrokerId;
 use crate::image::{BrokerRegistration, Image};
+use crate::locks::lock;
+use crate::security::RefusedCertificate;
 use crate::sockets::open_files::OpenFileBudget;
 
 /// The first version with the size of volumes. All brokers since 3.3 have it.
@@ -60,7 +62,7 @@ pub(crate) async fn query_log_dirs<S: Default + Send + 'static>(
                 }
                 describe_log_dirs(client).await
             };
-            (id, request.await.map_err(|error| format!("{error:#}")))
+            (id, request.await)
         }
     };
     let mut pending_brokers: BTreeSet<_> = brokers.iter().map(|broker| broker.id).collect();
@@ -71,6 +73,8 @@ pub(crate) async fn query_log_dirs<S: Default + Send + 'static>(
         timeout_at(deadline.min(Instant::now() + IDLE_TIMEOUT), responses.next()).await
     {
         pending_brokers.remove(&broker);
+        note_faults(&connector, &image, broker, &result);
+        let result = result.map_err(|error| format!("{error:#}"));
         let image = image.clone();
         let task = spawn_blocking(move || {
             add(&mut summary, &image, broker, result);
@@ -78,10 +82,41 @@ pub(crate) async fn query_log_dirs<S: Default + Send + 'static>(
         });
         summary = task.await.unwrap_or_default();
     }
+    if let Some((observations, _)) = &connector.observations
+        && let Some(measurement) = &mut *lock(&observations.broker_measurement)
+    {
+        measurement.remove_unregistered(|id| image.broker(id).is_some());
+    }
     for broker in pending_brokers {
         add(&mut summary, &image, broker, Err("it did not respond in time".to_owned()));
     }
     summary
+}
+
+/// Other failures than an expired certificate can concern only the controllers, and not clients.
+fn note_faults(
+    connector: &BrokerConnector,
+    image: &Image,
+    id: BrokerId,
+    result: &Result<DescribeLogDirsResponse>,
+) {
+    let (Some((observations, clock)), Some(broker)) = (&connector.observations, image.broker(id))
+    else {
+        return;
+    };
+    if result.as_ref().is_err_and(|error| !RefusedCertificate::is_expiry(error)) {
+        return;
+    }
+    let mut measurement = lock(&observations.broker_measurement);
+    let measurement = measurement.get_or_insert_default();
+    measurement.measured_at = clock.now();
+    match result {
+        Ok(response) => {
+            let volumes = response.results.iter().map(|dir| (dir.total_bytes, dir.usable_bytes));
+            measurement.note_volumes(id, broker.epoch, volumes);
+        }
+        Err(_) => _ = measurement.expired_certificates.insert(id.0, broker.epoch),
+    }
 }
 
 async fn describe_log_dirs(mut client: KafkaClient) -> Result<DescribeLogDirsResponse> {

@@ -39,7 +39,8 @@ use crate::rules::Caller;
 use crate::rules::client_endpoints::voter_address;
 use crate::rules::health::{
     self, ClusterHealth, EVIDENCE_WAIT_MS_MAX, FIRST_RESPONSE_WAIT_MS_MAX, HealthAssessment,
-    NodeCondition, NodeReport, PartitionProblems, ProblemKind, REPORT_AGE_MS_MAX, RecentEvents,
+    NodeCondition, NodeReport, NoteKind, PartitionProblems, ProblemKind, REPORT_AGE_MS_MAX,
+    RecentEvents,
 };
 use crate::rules::policy::PolicyCache;
 use crate::settings::Settings;
@@ -142,6 +143,7 @@ struct ExchangedHealth {
     leader: Option<BrokerId>,
     epoch: Epoch,
     health: ClusterHealth,
+    controllers_without_vote: usize,
 }
 
 impl HealthMonitor {
@@ -227,13 +229,24 @@ impl HealthMonitor {
             let epoch = state_before.quorum.epoch;
             drop(state_before);
             let finding_kinds = self.observations.findings.kinds();
-            let HealthAssessment { health, is_provisional, .. } = self.ask_once(leader).await;
+            let assessment = self.ask_once(leader).await;
+            let note = assessment
+                .notes()
+                .into_iter()
+                .find(|note| note.kind == NoteKind::ControllerWithoutVote);
+            let controllers_without_vote = note.map_or(0, |note| note.count);
+            let HealthAssessment { health, is_provisional, .. } = assessment;
             let is_provisional = is_provisional
                 || health.problem(ProblemKind::UnconfirmedControllers).is_some()
                 || health.problem(ProblemKind::UnconfirmedBrokers).is_some();
             let received_at = self.clock.ticks();
-            lock(&self.state).latest_health =
-                Some(ExchangedHealth { received_at, leader: leader_id, epoch, health });
+            lock(&self.state).latest_health = Some(ExchangedHealth {
+                received_at,
+                leader: leader_id,
+                epoch,
+                health,
+                controllers_without_vote,
+            });
             let change = async {
                 loop {
                     tokio::time::sleep(CHANGE_CHECK_INTERVAL).await;
@@ -269,7 +282,19 @@ impl HealthMonitor {
         }
     }
 
-    pub(crate) fn observations(&self) -> &NodeObservations {
+    /// Reports to the leader at once, so that the next status agrees with a response of this node.
+    pub(crate) async fn report_now(&self, leader: &LeaderRouter) {
+        if leader.is_leader_remote() {
+            self.ask_once(leader).await;
+        }
+    }
+
+    /// The number of running controllers that are no voters, as of the last exchange.
+    pub(crate) fn controllers_without_vote(&self) -> usize {
+        lock(&self.state).latest_health.as_ref().map_or(0, |latest| latest.controllers_without_vote)
+    }
+
+    pub(crate) fn observations(&self) -> &Arc<NodeObservations> {
         &self.observations
     }
 

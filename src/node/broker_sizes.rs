@@ -8,8 +8,10 @@ use crate::controller::BoxedFuture;
 use crate::controller::move_service::SizeSource;
 use crate::ids::BrokerId;
 use crate::image::Image;
+use crate::observations::NodeObservations;
 use crate::rules::moves::sizes::ReplicaSizes;
 use crate::settings::Settings;
+use crate::time_and_random::Clock;
 
 /// Asks brokers over their client listeners.
 pub(super) struct LogDirsClient(BrokerConnector);
@@ -22,8 +24,13 @@ impl SizeSource for LogDirsClient {
 
 impl LogDirsClient {
     /// `None` if `yakt.moves.sizes` is false.
-    pub(super) fn new_size_source(settings: &Arc<Settings>) -> Option<Box<dyn SizeSource>> {
-        Some(Box::new(Self(BrokerConnector::from_settings(settings)?)))
+    pub(super) fn new_size_source(
+        settings: &Arc<Settings>,
+        observations: &Arc<NodeObservations>,
+        clock: &Arc<dyn Clock>,
+    ) -> Option<Box<dyn SizeSource>> {
+        let connector = BrokerConnector::from_settings(settings)?;
+        Some(Box::new(Self(connector.with_observations(observations, clock))))
     }
 }
 

@@ -114,7 +114,7 @@ pub(crate) fn overridden_in_own_file(
 pub(crate) async fn overridden_in_broker_files(
     image: &Image,
     settings: &Arc<Settings>,
-) -> Vec<(BrokerId, String)> {
+) -> Vec<(BrokerId, Explanation)> {
     let files = BrokerFileCache::new(settings).wait_for_files(image).await;
     let login = if settings.yakt_moves_client_config.is_some() { LOGIN_OPTION } else { "" };
     let connection = format!("--bootstrap-server BROKER{login}");
@@ -123,7 +123,7 @@ pub(crate) async fn overridden_in_broker_files(
         let Ok(file) = file else { continue };
         let overridden = find_overridden(image, *id, file.values().collect());
         let overridden = overridden.iter().filter(|setting| setting.weakens_durability());
-        found.extend(overridden.map(|setting| (*id, setting.describe(*id, &connection).text)));
+        found.extend(overridden.map(|setting| (*id, setting.describe(*id, &connection))));
     }
     found
 }

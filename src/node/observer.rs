@@ -28,8 +28,9 @@ pub(crate) fn start_read_only_router(
     published: watch::Receiver<Arc<PublishedState>>,
     settings: Arc<Settings>,
     clock: Arc<dyn Clock>,
+    observations: &Arc<NodeObservations>,
 ) -> (LeaderRouter, ControllerHandle) {
-    let size_source = LogDirsClient::new_size_source(&settings);
+    let size_source = LogDirsClient::new_size_source(&settings, observations, &clock);
     start_read_only_controller(published, settings, clock, size_source)
 }
 
@@ -40,11 +41,16 @@ pub(crate) async fn start_observer_http(
     clock: Arc<dyn Clock>,
     observations: Arc<NodeObservations>,
 ) -> anyhow::Result<HttpServer> {
-    let metrics = Arc::new(Metrics::default().with_shared(observations, Arc::default()));
+    let metrics =
+        Arc::new(Metrics::default().with_shared(Arc::clone(&observations), Arc::default()));
     let ports = http::bind(&settings).await?;
     let https = ConnectionSecurity::load(&settings)?.web();
-    let (leader, mailbox) =
-        start_read_only_router(published.clone(), Arc::clone(&settings), Arc::clone(&clock));
+    let (leader, mailbox) = start_read_only_router(
+        published.clone(),
+        Arc::clone(&settings),
+        Arc::clone(&clock),
+        &observations,
+    );
     let feed = FetchServer::new(
         published.clone(),
         Arc::clone(&clock),

@@ -12,17 +12,21 @@
 //! | `partitions_are_in_sync`, `operations_work` | The image of the leader. |
 //!
 //! Each problem has remedies (`remedies.rs`), which follow from the evidence. The first one loses nothing. If the evidence leaves
-//! several causes, it is the check that tells them apart.
+//! several causes, it is the check that tells them apart. `next_steps.rs` makes one list of them.
+//! What can be intended is only a note (`notes.rs`).
 //!
 //! The names are stable, because scripts and alerts use them: [`known_problems`] gives those of all problems.
 
 mod assessment;
 mod broker_faults;
+mod broker_notes;
 mod broker_problems;
 mod controller_problems;
 mod diagnosis;
 mod evidence;
+mod next_steps;
 mod node_reports;
+mod notes;
 mod operation_problems;
 mod partition_problems;
 mod problem_kinds;
@@ -31,6 +35,7 @@ mod refusals;
 mod released_views;
 mod remedies;
 mod remedy_actions;
+mod throttled_replicas;
 mod voter_defaults;
 
 use std::borrow::Cow;
@@ -50,8 +55,10 @@ pub(crate) use controller_problems::{
 };
 pub(crate) use evidence::HealthEvidence;
 pub use evidence::{ClusterCondition, NodeCondition, max_items_evaluated};
+pub(crate) use next_steps::{RepairStep, next_steps};
 pub use node_reports::{DISK_LOW_BYTES, low_disk_bytes};
 pub(crate) use node_reports::{NodeReport, unreported_voters};
+pub(crate) use notes::{HealthNote, NoteKind};
 pub use partition_problems::FailedLogDirs;
 pub(crate) use partition_problems::PartitionProblems;
 pub(crate) use problem_kinds::ProblemKind;
@@ -60,7 +67,7 @@ pub(crate) use recent_events::{PartitionIds, RecentEvents};
 pub use released_views::evaluate;
 pub(crate) use remedies::AdvisedRemedy;
 pub(crate) use remedy_actions::RemedyAction;
-pub(crate) use voter_defaults::{DIFFERENT_DEFAULTS, protective_defaults};
+pub(crate) use voter_defaults::protective_defaults;
 
 /// Most objects that a problem names.
 pub const NAMED_MAX: usize = 10;
@@ -155,7 +162,9 @@ impl ClusterHealth {
 }
 
 #[cfg(test)]
-mod assessment_tests;
+mod advice_tests;
+#[cfg(test)]
+pub(crate) mod assessment_tests;
 #[cfg(test)]
 mod broker_tests;
 #[cfg(test)]

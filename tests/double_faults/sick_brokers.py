@@ -116,17 +116,21 @@ class Trial:
         return until(f"the status advises {action}", lambda: find_remedy(status().stdout, action, targets), pause=1)
 
     def run_remedy(self, action: str, targets: list[int] | None = None) -> None:
-        """Runs the command that the status prints for this action."""
+        """Runs the command that the status prints for this action, and confirms it if it is a plan."""
         program, _, arguments = printed_command(self.await_remedy(action, targets)).partition(" ")
         if program == "yakt":
-            self.run_yakt(*arguments.split())
+            output = self.run_yakt(*arguments.split())
+            if "With --yes" in output:
+                assert "acks=1" in output, output
+                self.run_yakt(*arguments.split(), "--yes")
         else:
             self.cluster.tools(f"{program.removesuffix('.sh')} {arguments}")
 
-    def run_yakt(self, *words: str) -> None:
+    def run_yakt(self, *words: str) -> str:
         done = run_yakt(*words[:2], self.cluster.at_controllers, *words[2:])
         note(f"yakt {' '.join(words)}: {done.stdout}")
         assert done.returncode == 0, f"yakt {' '.join(words)} failed: {done.stdout}{done.stderr}"
+        return done.stdout
 
     @staticmethod
     def brokers_to_start(hint: str) -> list[int]:
@@ -212,9 +216,10 @@ def observed_hanging_disk(trial: Trial) -> None:
         observer.start()
         trial.await_writes()
         hang(cluster.disk(1))
-        until("the observer advises to stop broker 1", advises_stop, 120, pause=1)
+        remedy = until("the observer advises to stop broker 1", advises_stop, 120, pause=1)
     finally:
         observer.ensure_stopped()
+    trial.run_yakt(*printed_command(remedy).split()[1:])
     broker.popen().terminate()
     trial.await_writes()
     hang("")
@@ -226,9 +231,9 @@ def stale_metadata(trial: Trial) -> None:
     """The metadata disk of broker 1 hangs."""
     hang(metadata_dir(trial.cluster, 1))
     trial.await_problem("brokers_without_metadata", ["1"])
-    trial.await_remedy("restart_brokers", [1])
     trial.run_remedy("demote_broker", [1])
     trial.await_writes()
+    trial.run_remedy("restart_brokers", [1])
     trial.cluster.brokers[1].kill()
     hang("")
     trial.start([1])

@@ -125,8 +125,12 @@ fn status_without_a_leader_says_which_voters_answer() {
         assert!(text.contains("no leader; 1 of 3 voters answer"), "{text}");
         assert!(text.contains(&format!("  {}  answers\n", node.kafka_address())), "{text}");
         assert!(
-            text.matches("  no answer: ").count() == 2 && text.contains("`yakt recover`"),
+            text.matches("  no answer: ").count() == 2
+                && text.contains("Fallbacks   recover quorum (can lose data"),
             "{text}"
+        );
+        assert!(
+            !text.contains("yakt recover") && status(&["--verbose"]).contains("`yakt recover`")
         );
         let json: Value = serde_json::from_str(&status(&["--json"])).unwrap();
         let voters = json["probed_voters"].as_array().unwrap();

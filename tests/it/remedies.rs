@@ -131,6 +131,56 @@ fn status_and_doctor_name_what_is_wrong_with_running_voters() {
 }
 
 #[test]
+fn new_quorum_names_the_missing_voter_and_the_lists_that_differ() {
+    let (roots, (configs, addresses)) = ([(); 3].map(|()| temp_directory()), three_voter_configs());
+    let start = |index: usize, lines: &str| {
+        Node::spawn(Path::new(YAKT), roots[index].path(), "info", lines)
+    };
+    let output = |command| output_of(roots[0].path(), &format!("yakt {command} node.properties"));
+    let [first, _second] = [0, 1].map(|index| start(index, &configs[index]));
+    wait_for_remedy(&first, "start_controllers", &[3]);
+    wait_until(|| output("status").contains("A new quorum waits for controller 3."));
+    let text = output("status") + &output("doctor");
+    assert!(["stop it", "recover", "TLS"].iter().all(|it| !text.contains(it)), "{text}");
+
+    let other_spelling = addresses[0].replace("127.0.0.1", "localhost");
+    let third = start(2, &configs[2].replace(&addresses[0], &other_spelling));
+    let text = wait_for_remedy(&first, "correct_voters", &[3])["text"].to_string();
+    assert!(text.contains(&format!("Controller 3 has 1@{other_spelling},")), "{text}");
+    assert!(text.contains(&format!(" 1@{},", addresses[0])), "{text}");
+    third.stop();
+    let _third = start(2, &configs[2]);
+    wait_until_healthy(&first);
+}
+
+#[test]
+fn controller_without_a_vote_is_a_note_until_it_is_added() {
+    let (roots, addresses) = ([(); 2].map(|()| temp_directory()), [free_address(), free_address()]);
+    let run = |index: usize, command: &str| {
+        let words: Vec<_> = command.split(' ').collect();
+        successful_stdout(yakt_command(roots[index].path(), &words).output().unwrap())
+    };
+    let nodes = [(0, "--standalone"), (1, "--no-initial-controllers")].map(|(id, option)| {
+        let lines = format!(
+            "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://{}\n\
+             controller.quorum.bootstrap.servers={}\nlog.dirs=data\n",
+            addresses[id], addresses[0]
+        );
+        fs::write(roots[id].path().join("first.properties"), &lines).unwrap();
+        run(id, &format!("format -c first.properties -t {CLUSTER} {option}"));
+        Node::spawn(Path::new(YAKT), roots[id].path(), "info", &lines)
+    });
+    nodes[1].wait_for_response_text("/metrics", "\nyakt_controllers_without_vote 1\n");
+    for command in ["status node.properties", "doctor node.properties"] {
+        let text = run(1, command);
+        assert!(text.contains("Controller 1 runs without a vote"), "{text}");
+        assert!(text.contains("`yakt add-controller FILE`"), "{text}");
+    }
+    run(1, "add-controller node.properties --yes");
+    assert!(!run(1, "status node.properties --wait 1m").contains("without a vote"));
+}
+
+#[test]
 fn broker_with_the_wrong_protocol_is_not_called_down() {
     let (root, [open, secured]) = (temp_directory(), [free_address(), free_address()]);
     let keys = format!(

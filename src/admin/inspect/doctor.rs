@@ -136,7 +136,7 @@ pub async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Finding> {
         if pid.is_some() {
             controllers.extend(own_addresses(settings));
         }
-        Box::pin(cluster_state::check_cluster(
+        let lacks_leader = Box::pin(cluster_state::check_cluster(
             &mut findings,
             &security,
             &controllers,
@@ -146,6 +146,9 @@ pub async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Finding> {
         // The node of a new cluster has no metadata and no brokers to check.
         let cluster = if controllers.is_empty() && meta_properties.is_none() {
             None
+        } else if lacks_leader {
+            // Only a leader serves the metadata log. Other nodes can close the connection.
+            Some(Err("there is no active controller. Repeat this when there is one".to_owned()))
         } else {
             Some(Box::pin(read_metadata(&security, &controllers)).await)
         };

@@ -93,7 +93,8 @@ pub(crate) async fn ask_read_only_controller<T>(
     follower.catch_up().await?;
     let publisher = follower.publisher().clone();
     let settings = Arc::new(command_settings()?);
-    let (router, _) = start_read_only_router(publisher.subscribe(), settings, publisher.clock());
+    let (router, _) =
+        start_read_only_router(publisher.subscribe(), settings, publisher.clock(), &Arc::default());
     let result = tokio::select! {
         result = Box::pin(ask(router)) => result,
         error = follower.follow() => Err(error),

@@ -1,6 +1,6 @@
 //! The state of a cluster, as its controllers describe it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
@@ -26,7 +26,8 @@ use crate::controller::cluster_health_monitor::{
 use crate::ids::{BrokerId, Epoch, Millis, NO_BROKER, Offset};
 use crate::observations::observer_report::ObserverReport;
 use crate::rules::health::{
-    AdvisedRemedy, ClusterHealth, HealthAssessment, JudgedClaim, ProblemKind, RemedyAction,
+    AdvisedRemedy, ClusterHealth, HealthAssessment, HealthNote, JudgedClaim, ProblemKind,
+    RemedyAction,
 };
 use crate::security::ConnectionSecurity;
 use crate::settings::listeners::join;
@@ -103,7 +104,8 @@ pub(crate) struct StatusDetails {
     pub(crate) voters: VoterAddresses,
     pub(crate) claims: Vec<JudgedClaim>,
     pub(crate) remedies: Vec<AdvisedRemedy>,
-    pub(crate) notes: Vec<String>,
+    pub(crate) causes: BTreeMap<String, String>,
+    pub(crate) notes: Vec<HealthNote>,
 }
 
 impl StatusDetails {
@@ -275,15 +277,20 @@ async fn health_over_http(
 
 impl ClusterStatus {
     /// Divides an assessment between this released type and its details.
-    pub(super) fn with_assessment(
+    pub(crate) fn with_assessment(
         self,
         assessment: Option<HealthAssessment>,
         details: StatusDetails,
     ) -> (Self, StatusDetails) {
-        let Some(HealthAssessment { health, claims, remedies, notes, .. }) = assessment else {
+        let Some(assessment) = assessment else {
             return (self.with_health(None), details);
         };
-        (self.with_health(Some(health)), StatusDetails { claims, remedies, notes, ..details })
+        let notes = assessment.notes();
+        let HealthAssessment { health, claims, remedies, causes, .. } = assessment;
+        (
+            self.with_health(Some(health)),
+            StatusDetails { claims, remedies, causes, notes, ..details },
+        )
     }
 
     /// Sets the health that the controllers report, or what follows from the numbers.

@@ -182,6 +182,7 @@ impl HealthMonitor {
             self.fetch_server.foreign_brokers().current(&published_state.image, self.clock.ticks());
         let caller = Caller::internal();
         let view = view(&published_state, &self.settings, &caller, 0);
+        let measurement = lock(&self.observations.broker_measurement).clone();
         NodeReport {
             condition,
             denied_brokers: Vec::new(),
@@ -191,6 +192,7 @@ impl HealthMonitor {
             divergence: published_state.divergence.as_deref().map(str::to_owned),
             failed_logins: self.brokers_with_failed_logins(&published_state),
             defaults: health::protective_defaults(&self.settings),
+            measurement,
             has_answered_fetch: false,
             searching_brokers: Vec::new(),
             version: Some(RELEASE_AND_COMMIT.to_owned()),

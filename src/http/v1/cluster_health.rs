@@ -1,5 +1,6 @@
 //! `/v1/health`: the problems of the cluster.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -10,7 +11,9 @@ use utoipa::ToSchema;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::response::JsonReply;
-use crate::rules::health::{AdvisedRemedy, HealthAssessment, HealthProblem, JudgedClaim};
+use crate::rules::health::{
+    AdvisedRemedy, HealthAssessment, HealthNote, HealthProblem, JudgedClaim, RepairStep, next_steps,
+};
 
 /// The health of the cluster.
 #[derive(Serialize, ToSchema)]
@@ -27,6 +30,10 @@ pub(crate) struct ClusterHealthJson {
     claims: Vec<JudgedClaim>,
     /// What to do, in this order: causes before their consequences, and all fallbacks last. A leader up to 0.4.0 sends none.
     remedies: Vec<AdvisedRemedy>,
+    /// The remedies in short, each once, as `yakt status` lists them.
+    steps: Vec<RepairStep>,
+    /// What the evidence shows, in about one line, by the name of the problem. Not every problem has an entry.
+    causes: BTreeMap<String, String>,
     /// Sentences about what is no problem, but may be a mistake; absent if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
@@ -55,14 +62,18 @@ struct ProblemJson {
 }
 
 impl From<HealthAssessment> for ClusterHealthJson {
-    fn from(HealthAssessment { health, claims, remedies, notes, .. }: HealthAssessment) -> Self {
+    fn from(assessment: HealthAssessment) -> Self {
+        let notes = assessment.notes().iter().map(HealthNote::full_text).collect();
+        let HealthAssessment { health, claims, remedies, causes, .. } = assessment;
         Self {
             status: health.status(),
             node_id: health.node_id,
             is_complete: health.is_complete,
             problems: health.problems.into_iter().map(ProblemJson::from).collect(),
             claims,
+            steps: next_steps(&remedies),
             remedies,
+            causes,
             notes,
             moves: health.moves,
         }

@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use super::values::canonical;
 use super::{ConfigLayers, MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE, convert_to_ms};
 use crate::ids::BrokerId;
+use crate::image::Image;
 use crate::observations::explanation::Explanation;
 use crate::rules::config_keys::{self, BROKER, ConfigKey, TOPIC};
 use crate::text_escaping::escape_line;
@@ -98,12 +99,35 @@ impl<'a> OverriddenSetting<'a> {
         let command = format!(
             "kafka-configs.sh {connection} --alter --entity-type brokers {entity} {change}"
         );
+        // An operator can read a line of the log much later, during an outage.
+        let condition =
+            if *name == MIN_INSYNC_REPLICAS { " while all replicas are in sync" } else { "" };
         let text = format!(
             "{file_entry} in the file has no effect, because {stored_entry} is stored for {scope}. To apply the file, run \
-             `{command}`. Otherwise remove the key from the file"
+             `{command}`{condition}. Otherwise remove the key from the file"
         );
         Explanation { text, command: Some(command) }
     }
+}
+
+/// Replaces the advice to change `min.insync.replicas` while a partition may depend on its ELR. The
+/// change clears the ELR, so a complete replica would not lead when it returns. Without ELR, a
+/// higher minimum would still stop the writes to partitions that lack replicas.
+pub(crate) fn postpone_if_replicas_are_missing(advice: Explanation, image: &Image) -> Explanation {
+    // Nodes up to 0.4.0 report the command only in the text.
+    let command = advice.command.as_ref().unwrap_or(&advice.text);
+    let changes_min_isr = command.contains(&format!("-config {MIN_INSYNC_REPLICAS}"));
+    let are_replicas_missing = || {
+        image.counts().leaderless + image.counts().under_replicated > 0
+            || image.reassigning().any(|partition| !partition.elr().is_empty())
+    };
+    if !(changes_min_isr && are_replicas_missing()) {
+        return advice;
+    }
+    Explanation::from(format!(
+        "{MIN_INSYNC_REPLICAS} in the file has no effect, because a lower value is stored. Leave \
+         that until all replicas are in sync, because a change clears the eligible leader replicas"
+    ))
 }
 
 /// The name of a TLS key without its listener. Other keys of a listener override no general key.
@@ -151,7 +175,7 @@ mod tests {
     fn overridden_key_has_a_command_only_if_that_makes_records_safer() {
         let text = "min.insync.replicas=2 in the file has no effect, because min.insync.replicas=1 is stored for the cluster. \
                     To apply the file, run `kafka-configs.sh AT --alter --entity-type brokers --entity-default --add-config \
-                    min.insync.replicas=2`. Otherwise remove the key from the file";
+                    min.insync.replicas=2` while all replicas are in sync. Otherwise remove the key from the file";
         assert_eq!(
             find("min.insync.replicas=2", "min.insync.replicas=1", ""),
             [(true, text.into())]

@@ -1,5 +1,7 @@
 //! The one function that judges a cluster, and its result. Everything else only shows that result.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -7,6 +9,7 @@ use super::broker_problems::BrokerProblems;
 use super::controller_problems::ControllerProblems;
 use super::diagnosis::Diagnosis;
 use super::evidence::HealthEvidence;
+use super::notes::{HealthNote, NoteKind, incomplete_topics};
 use super::problem_kinds::ProblemKind;
 use super::remedies::AdvisedRemedy;
 use super::remedy_actions::RemedyAction;
@@ -17,7 +20,6 @@ use super::{
 use crate::ids::{ApiKey, Millis};
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
-use crate::text_escaping::escape_line;
 
 /// A question about the health waits no longer than this for evidence that is due. Heartbeats are 2 s apart by default, and a
 /// broker may first ask a follower.
@@ -65,10 +67,15 @@ pub(crate) struct HealthAssessment {
     /// In the order in which to try them: causes before their consequences, and all fallbacks last.
     #[serde(default)]
     pub(crate) remedies: Vec<AdvisedRemedy>,
-    /// Sentences about what is no problem, but may be a mistake.
+    /// What the evidence shows, in about one line, by the name of the problem. The hint has more.
     #[serde(default)]
-    pub(crate) notes: Vec<String>,
-    /// The number of the first notes that have values of settings.
+    pub(crate) causes: BTreeMap<String, String>,
+    /// Releases up to 0.5.0 send only the next two fields. [`Self::notes`] reads both forms.
+    #[serde(default)]
+    typed_notes: Vec<HealthNote>,
+    #[serde(default, rename = "notes")]
+    note_texts: Vec<String>,
+    /// The number of the first texts that have values of settings.
     #[serde(default)]
     setting_note_count: Option<usize>,
     /// Evidence is missing that is due in a moment, so the sender should ask again. The leader does not wait for it, because a
@@ -114,14 +121,33 @@ pub(crate) fn assess(evidence: &HealthEvidence<'_>) -> HealthAssessment {
         || has(ProblemKind::UnconfirmedControllers)
             && (!is_active || controllers.is_evidence_due());
 
-    let mut notes = NodeReport::notes(evidence.reports);
-    notes.extend(voter_defaults::describe_differences(view.quorum, evidence.reports));
-    let setting_note_count = Some(notes.len());
-    notes.extend(NodeReport::claims(evidence.reports, view.image, false));
-    notes.extend(controllers.absent_joiner_note());
-    let notes = notes.iter().map(|note| escape_line(note).into_owned()).collect();
+    let causes = diagnoses.iter().filter_map(Diagnosis::name_and_cause).collect();
     let (health, remedies) = summarize(evidence, diagnoses);
-    HealthAssessment { health, claims, remedies, notes, setting_note_count, is_provisional }
+    let mut assessment =
+        HealthAssessment { health, claims, remedies, causes, is_provisional, ..Default::default() };
+    assessment.set_notes(collect_notes(evidence, &controllers, &brokers));
+    assessment
+}
+
+fn collect_notes(
+    evidence: &HealthEvidence<'_>,
+    controllers: &ControllerProblems<'_>,
+    brokers: &BrokerProblems<'_>,
+) -> Vec<HealthNote> {
+    let (view, reports) = (&evidence.cluster.view, evidence.reports);
+    let mut notes = Vec::new();
+    for (kind, texts) in [
+        (NoteKind::OverriddenSetting, NodeReport::notes(reports)),
+        (NoteKind::DifferentDefaults, voter_defaults::describe_differences(view.quorum, reports)),
+        (NoteKind::ClaimedBroker, NodeReport::claims(reports, view.image, false)),
+    ] {
+        notes.extend(texts.iter().map(|text| kind.with_text(text)));
+    }
+    notes.extend(controllers.absent_joiner_note());
+    notes.extend(controllers.missing_vote_note());
+    notes.extend(brokers.notes());
+    notes.extend(incomplete_topics(view.image));
+    notes
 }
 
 /// Everything that contradicts a claim, or that it still lacks.
@@ -178,14 +204,50 @@ pub(crate) fn causes_first<'a>(
 }
 
 impl HealthAssessment {
+    pub(crate) fn notes(&self) -> Vec<HealthNote> {
+        if !self.typed_notes.is_empty() {
+            return self.typed_notes.clone();
+        }
+        let note = |(index, text): (usize, &String)| {
+            let kind = if self.setting_note_count.is_some_and(|count| index >= count) {
+                NoteKind::OfOtherRelease
+            } else if text.starts_with(voter_defaults::DIFFERENT_DEFAULTS) {
+                NoteKind::DifferentDefaults
+            } else {
+                NoteKind::OverriddenSetting
+            };
+            kind.with_text(text)
+        };
+        self.note_texts.iter().enumerate().map(note).collect()
+    }
+
+    /// Sets both forms. The notes with values of settings must come first.
+    fn set_notes(&mut self, notes: Vec<HealthNote>) {
+        let setting_notes = notes.iter().filter(|note| note.kind.has_values_of_settings());
+        self.setting_note_count = Some(setting_notes.count());
+        self.note_texts = notes.iter().map(|note| note.text.clone()).collect();
+        self.typed_notes = notes;
+    }
+
     /// Removes what this caller could not get from Kafka: names of topics, and values of settings.
     pub(crate) fn hide_from(&mut self, caller: &ReadContext<'_>) {
         self.health.hide_topics(caller);
+        let authorizer = RequestAuthorizer::of(caller, ApiKey::Metadata);
+        for note in &mut self.typed_notes {
+            note.topics.retain(|name| {
+                authorizer.may_also(AclOperation::Describe, AclResource::Topic(name))
+            });
+        }
+        self.hide_settings_from(caller);
+    }
+
+    fn hide_settings_from(&mut self, caller: &ReadContext<'_>) {
         let name = ProblemKind::IneffectiveSettings.name();
-        let note_count = self.setting_note_count.unwrap_or(usize::MAX).min(self.notes.len());
+        let (setting_notes, mut notes): (Vec<_>, Vec<_>) =
+            self.notes().into_iter().partition(|note| note.kind.has_values_of_settings());
         let problem = self.health.problems.iter_mut().find(|it| it.name == name);
         let authorizer = RequestAuthorizer::of(caller, ApiKey::DescribeConfigs);
-        if problem.is_none() && note_count == 0
+        if problem.is_none() && setting_notes.is_empty()
             || authorizer.may_also(AclOperation::DescribeConfigs, AclResource::Cluster)
         {
             return;
@@ -203,12 +265,12 @@ impl HealthAssessment {
             self.remedies.dedup();
             problem.hint = text.into();
         }
-        if note_count > 0 {
+        if !setting_notes.is_empty() {
             let note = format!(
                 "A setting of a controller has no effect, or differs from those of the others. {details}"
             );
-            self.notes.splice(..note_count, [note]);
-            self.setting_note_count = Some(1);
+            notes.insert(0, NoteKind::OverriddenSetting.with_text(note));
+            self.set_notes(notes);
         }
     }
 }

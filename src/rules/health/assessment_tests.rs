@@ -5,20 +5,23 @@ use expect_test::expect;
 use super::assessment::ClaimState;
 use super::tests::{format_problems, healthy_cluster, replica_state};
 use super::*;
-use crate::ids::{BrokerId, ReplicaState};
+use crate::ids::{BrokerId, ConfigResource, ReplicaState};
 use crate::observations::node_findings::NodeFinding;
 use crate::observations::quorum_observation::{PeerContact, QuorumObservation};
 use crate::rules::test_cluster::{TestCluster, broker_ids};
 
-struct Observed {
+pub(super) struct Observed {
     replicas: Vec<ReplicaState>,
-    reports: Vec<NodeReport>,
-    brokers: BrokerEvidence,
+    pub(super) reports: Vec<NodeReport>,
+    pub(super) brokers: BrokerEvidence,
     quorum: QuorumObservation,
 }
 
 /// Assesses a cluster whose nodes have all just been heard, after an edit.
-fn assess_after(cluster: &TestCluster, edit: impl FnOnce(&mut Observed)) -> HealthAssessment {
+pub(super) fn assess_after(
+    cluster: &TestCluster,
+    edit: impl FnOnce(&mut Observed),
+) -> HealthAssessment {
     let (now, voters) = (cluster.now, &cluster.quorum.voters);
     let report = |node_id| NodeReport {
         condition: NodeCondition { node_id, ..NodeCondition::default() },
@@ -62,12 +65,34 @@ fn assess_after(cluster: &TestCluster, edit: impl FnOnce(&mut Observed)) -> Heal
     result
 }
 
+pub(super) fn note_texts(assessment: &HealthAssessment) -> Vec<String> {
+    assessment.notes().iter().map(HealthNote::full_text).collect()
+}
+
+/// Broker 3 has crashed, and brokers 1 and 6 are silent. Brokers 3 and 6 are a whole rack.
+pub(crate) fn assess_three_brokers_down() -> HealthAssessment {
+    let mut cluster = TestCluster::new()
+        .with_racks(&["a", "b", "c", "a", "b", "c"])
+        .with_topic("clickstream", &[&[1, 3, 6][..]; 12])
+        .with_topic("payments.authorized", &[&[1, 2, 3][..]; 12])
+        .with_config(ConfigResource::topic("payments.authorized"), "min.insync.replicas", "2")
+        .with_fenced_brokers(&[1, 3, 6]);
+    cluster.quorum = healthy_cluster().quorum;
+    for index in 0..12 {
+        cluster = cluster
+            .with_partition_state("clickstream", index, &[], -1, &[1, 3, 6])
+            .with_partition_state("payments.authorized", index, &[2], 2, &[]);
+    }
+    let crashed = cluster.image.broker(BrokerId(3)).unwrap();
+    assess_after(&cluster, |it| it.brokers.ended_processes = [(crashed.id, crashed.epoch)].into())
+}
+
 fn open_claims(assessment: &HealthAssessment) -> Vec<String> {
     let claims = assessment.claims.iter().filter(|it| it.state != ClaimState::Confirmed);
     claims.map(|it| format!("{} {:?}", it.name, it.state)).collect()
 }
 
-fn actions(assessment: &HealthAssessment) -> String {
+pub(super) fn actions(assessment: &HealthAssessment) -> String {
     let actions = assessment.remedies.iter().map(|it| format!("{} {:?}", it.action, it.targets));
     actions.collect::<Vec<_>>().join(", ")
 }
@@ -178,10 +203,10 @@ fn different_defaults_are_a_note_whose_values_need_describe_configs() {
         it.reports[1].defaults.clear();
     });
     assert_eq!(result.health.status(), "healthy");
-    expect!["The voters differ in default.replication.factor: controller 3000 has 1; controller 3002 has 2. The leader applies its own file, so give all of them the same value."].assert_eq(&result.notes.join("\n"));
+    expect!["The voters differ in default.replication.factor: controller 3000 has 1; controller 3002 has 2. The leader applies its own file, so give all of them the same value."].assert_eq(&note_texts(&result).join("\n"));
     cluster.settings.authorizer_is_set = true;
     result.hide_from(&cluster.decision_context(0).view);
-    assert!(matches!(&result.notes[..], [note] if !note.contains("factor")), "{result:?}");
+    assert!(matches!(&note_texts(&result)[..], [note] if !note.contains("factor")), "{result:?}");
 }
 
 #[test]
@@ -223,8 +248,10 @@ fn reported_text_has_no_control_characters_in_the_health() {
     });
     let hints = result.health.problems.iter().map(|it| &*it.hint);
     let remedies = result.remedies.iter().flat_map(|it| it.command.iter().chain([&it.text]));
-    let texts = hints.chain(remedies.chain(&result.notes).map(String::as_str));
-    assert_eq!(texts.filter(|it| it.contains(r"a\nb\u001b\u202e")).count(), 8, "{result:#?}");
+    let notes = note_texts(&result);
+    let texts =
+        hints.chain(remedies.chain(&notes).chain(result.causes.values()).map(String::as_str));
+    assert_eq!(texts.filter(|it| it.contains(r"a\nb\u001b\u202e")).count(), 9, "{result:#?}");
 }
 
 #[test]

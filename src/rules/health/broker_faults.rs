@@ -14,6 +14,7 @@ use super::refusals::refused_broker_ids;
 use super::{ClusterCondition, HealthEvidence, is_observer};
 use crate::ids::{BrokerEpoch, BrokerId, Millis};
 use crate::image::Image;
+use crate::observations::broker_measurement::BrokerMeasurement;
 use crate::rules::maintenance::broker_reliability::report_timeout_ms;
 use crate::settings::Settings;
 
@@ -23,6 +24,9 @@ pub(super) const BROKER_FETCH_TIMEOUT_MS: Millis = 30_000;
 pub(super) const CONTACT_AGE_MS_MAX: Millis = 5_000;
 /// A broker may send its heartbeats half a session apart, and a slow commit delays the next one by this much.
 const HEARTBEAT_DELAY_MS_MAX: Millis = 1_000;
+
+/// The free space of a disk changes, so an older measurement of it does not count.
+pub(super) const DISK_MEASUREMENT_AGE_MS_MAX: Millis = 60 * 60_000;
 
 /// A broker that runs has sent a heartbeat within this time.
 pub(super) fn heartbeat_age_ms_max(settings: &Settings) -> Millis {
@@ -68,6 +72,10 @@ pub(super) struct BrokerFaults {
     pub(super) running: BTreeSet<BrokerId>,
     /// Fenced brokers from whose hosts logins fail. Another client on such a host can cause that, too.
     pub(super) failed_logins: BTreeSet<BrokerId>,
+    /// Active brokers whose processes have shown an expired certificate.
+    pub(super) expired_certificates: Vec<BrokerId>,
+    /// Brokers with a disk that was nearly full at the last measurement.
+    pub(super) full_disks: BTreeSet<BrokerId>,
 }
 
 impl BrokerFaults {
@@ -100,7 +108,28 @@ impl BrokerFaults {
         let is_drop =
             |link: &ReplicationLink| evidence.events.has_dropped(image, *link, cluster.now);
         faults.attribute_drops(&links.iter().copied().filter(is_drop).collect::<Vec<_>>());
+        let measurements = reports.iter().filter_map(|report| report.measurement.as_ref());
+        if let Some(newest) = measurements.max_by_key(|measurement| measurement.measured_at) {
+            faults.add_measurement(cluster, newest);
+        }
         faults
+    }
+
+    /// A restart of a broker usually ends a repair, so the faults of earlier processes do not count.
+    fn add_measurement(&mut self, cluster: &ClusterCondition<'_>, measurement: &BrokerMeasurement) {
+        let is_recent = cluster.now - measurement.measured_at <= DISK_MEASUREMENT_AGE_MS_MAX;
+        for broker in cluster.view.image.brokers() {
+            if broker.is_active()
+                && measurement.expired_certificates.get(&broker.id.0) == Some(&broker.epoch)
+            {
+                self.expired_certificates.push(broker.id);
+            }
+            // A broker can register again, and then exit because its disk is still full.
+            let is_current = |epoch: &BrokerEpoch| *epoch == broker.epoch || broker.fenced;
+            if is_recent && measurement.full_disks.get(&broker.id.0).is_some_and(is_current) {
+                self.full_disks.insert(broker.id);
+            }
+        }
     }
 
     fn attribute_drops(&mut self, drops: &[ReplicationLink]) {

@@ -5,13 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::broker_faults::BrokerFaults;
+use super::broker_notes::find_loopback_brokers;
 use super::diagnosis::Diagnosis;
 use super::partition_problems::{MissingReplicas, NamedPartitions, failed_log_dirs};
 use super::problem_kinds::ProblemKind::{self, *};
 use super::remedies::{Remedy, fill_template, first_few, sentence_about};
 use super::remedy_actions::RemedyAction::{self, *};
 use super::{HealthEvidence, NAMED_MAX, NodeReport, is_observer};
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, is_loopback};
 use crate::image::{BrokerRegistration, Image, PartitionCursor, PartitionView};
 use crate::rules::moves::report::count_text;
 use crate::settings::listeners::join;
@@ -19,17 +20,25 @@ use crate::text_escaping::escape_line;
 
 /// Turns the faults of brokers into problems.
 pub(super) struct BrokerProblems<'a> {
-    image: &'a Image,
+    pub(super) image: &'a Image,
     evidence: &'a HealthEvidence<'a>,
-    faults: BrokerFaults,
+    pub(super) faults: BrokerFaults,
+    pub(super) loopback_brokers: BTreeSet<BrokerId>,
     /// Whether the controllers are YAKt's, which carry out the commands of `yakt`.
-    has_commands: bool,
+    pub(super) has_commands: bool,
 }
 
 impl<'a> BrokerProblems<'a> {
     pub(super) fn new(evidence: &'a HealthEvidence<'a>) -> Self {
         let (view, faults) = (&evidence.cluster.view, BrokerFaults::find(evidence));
-        Self { image: view.image, evidence, faults, has_commands: !is_observer(view) }
+        let loopback_brokers = find_loopback_brokers(view.image);
+        Self {
+            image: view.image,
+            evidence,
+            faults,
+            loopback_brokers,
+            has_commands: !is_observer(view),
+        }
     }
 
     /// Whether each unfenced broker has shown lately that it runs.
@@ -48,6 +57,8 @@ impl<'a> BrokerProblems<'a> {
         let unclean_elections = brokers.events.unclean_elections_problem(cluster.now);
         vec![
             self.brokers_without_metadata(),
+            ExpiredBrokerCertificates
+                .with_actions_at(&self.faults.expired_certificates, &[ReplaceBrokerCertificate]),
             self.offline_partitions(),
             self.missing_replicas(UnderMinIsrPartitions, &partitions.under_min_isr),
             self.partitions_of_dropped_brokers(),
@@ -70,8 +81,8 @@ impl<'a> BrokerProblems<'a> {
     fn brokers_without_metadata(&self) -> Option<Diagnosis> {
         let brokers = || self.faults.without_metadata.iter().copied();
         let problem =
-            BrokersWithoutMetadata.of_nodes(brokers())?.advise(self.move_leaders(brokers()));
-        Some(problem.advise(CheckBrokerHosts.at(brokers())).advise(RestartBrokers.at(brokers())))
+            BrokersWithoutMetadata.of_nodes(brokers())?.advise(CheckBrokerHosts.at(brokers()));
+        Some(problem.advise(self.move_leaders(brokers())).advise(RestartBrokers.at(brokers())))
     }
 
     fn offline_partitions(&self) -> Option<Diagnosis> {
@@ -81,7 +92,11 @@ impl<'a> BrokerProblems<'a> {
             let verb = if *count == 1 { "waits" } else { "wait" };
             format!("{} {verb} for broker {}.", count_text(*count, "partition"), broker.0)
         });
-        let problem = partitions.offline_partitions.to_problem(OfflinePartitions)?.state(waits);
+        let problem = partitions.offline_partitions.to_problem(OfflinePartitions)?;
+        // The next steps name the brokers, too.
+        let waits_for_one_broker = partitions.awaited_brokers.len() == 1;
+        let problem =
+            if waits_for_one_broker { problem.state(waits) } else { problem.state_details(waits) };
         let problem = problem.advise_all(self.remedies_for_absent(awaited_brokers()));
         let problem = problem.advise(RepairCause.at(partitions.failed_dirs.keys().copied()));
         if !self.has_commands {
@@ -90,11 +105,21 @@ impl<'a> BrokerProblems<'a> {
                     .advise(partitions.awaited_brokers.is_empty().then(|| CheckBrokerHosts.into())),
             );
         }
+        // An election needs another replica.
+        let single_replicas = &partitions.awaited_single_replicas;
+        if single_replicas.values().sum::<usize>() == partitions.offline_partitions.count {
+            let lost_brokers = awaited_brokers().filter(|id| self.can_be_given_up(*id));
+            let problem = problem.state(["No other replica exists.".to_owned()]);
+            return Some(problem.advise(ReplaceBroker.at(lost_brokers)));
+        }
+        let has_other_replicas =
+            |id: &BrokerId| single_replicas.get(id) < partitions.awaited_brokers.get(id);
         let changed_brokers = || partitions.brokers_with_new_dirs.iter().copied();
         let fact =
             "A log directory of {broker} has changed, so its replicas may be complete or empty.";
         let problem = problem.state(sentence_about(fact, changed_brokers())).advise(ShowElection);
-        let lost_brokers = awaited_brokers().filter(|id| self.can_be_given_up(*id));
+        let lost_brokers =
+            awaited_brokers().filter(has_other_replicas).filter(|id| self.can_be_given_up(*id));
         Some(
             problem
                 .advise(ElectNamedBroker.at(changed_brokers()))
@@ -108,13 +133,18 @@ impl<'a> BrokerProblems<'a> {
         let (mut causes, mut catching_up) =
             (missing.brokers_with_failed_dirs.clone(), BTreeSet::new());
         let (mut broken_links, mut linked_brokers) = (Vec::new(), BTreeSet::new());
+        let mut misaddressed_leaders = BTreeSet::new();
         for link @ (leader, follower) in &missing.links {
-            if faults.isolated_leaders.get(leader).is_some_and(|it| it.contains(follower)) {
+            if faults.expired_certificates.contains(leader)
+                || faults.isolated_leaders.get(leader).is_some_and(|it| it.contains(follower))
+            {
                 causes.insert(*leader);
             } else if faults.dropped_followers.contains_key(follower)
                 || faults.without_metadata.contains(follower)
             {
                 causes.insert(*follower);
+            } else if self.advertises_only_loopback(*leader, *follower) {
+                misaddressed_leaders.insert(*leader);
             } else if faults.broken_links.contains(link) {
                 broken_links.push(format!("leader {} has dropped broker {}", leader.0, follower.0));
                 linked_brokers.extend([leader, follower]);
@@ -134,7 +164,10 @@ impl<'a> BrokerProblems<'a> {
         // A registered broker has this remedy in its own problem.
         let is_gone = |id: &BrokerId| self.image.broker(*id).is_none() && self.can_be_given_up(*id);
         remedies.extend(ReplaceBroker.at(absent_brokers.into_iter().filter(is_gone)));
+        remedies.extend(CorrectBrokerAddress.at(misaddressed_leaders));
         remedies.extend(CheckBrokerHosts.at(linked_brokers));
+        remedies.extend(RaiseThrottle.at(missing.throttling_brokers.clone()));
+        remedies.extend(FinishReassignment.at(missing.copying_brokers.clone()));
         remedies.extend(WaitForReplicas.at(catching_up));
         // All replicas of a partition without a leader can be running.
         if remedies.is_empty() {
@@ -181,7 +214,7 @@ impl<'a> BrokerProblems<'a> {
                     brokers_text(followers)
                 )
             });
-        let problem = IsolatedLeaders.of_nodes(leaders())?.state(drops);
+        let problem = IsolatedLeaders.of_nodes(leaders())?;
         let count = leaders().map(|id| self.count_only_complete_replicas(id)).sum();
         let warning = (count > 0).then(|| {
             format!(
@@ -189,12 +222,30 @@ impl<'a> BrokerProblems<'a> {
                 count_text(count, "partition")
             )
         });
+        let (misaddressed, others): (Vec<_>, Vec<_>) = leaders().partition(|leader| {
+            let mut followers = self.faults.isolated_leaders[leader].iter();
+            followers.any(|follower| self.advertises_only_loopback(*leader, *follower))
+        });
+        // Only a restart corrects an address, and its check names these partitions.
+        let warning = warning.filter(|_| !others.is_empty());
         Some(
             problem
                 .state(warning)
-                .advise(CheckBrokerListeners.at(leaders()))
+                .state(drops)
+                .advise(CorrectBrokerAddress.at(misaddressed))
+                .advise(CheckBrokerListeners.at(others))
                 .advise(self.move_leaders(leaders())),
         )
+    }
+
+    /// Whether the follower is on another host than this leader, which has no address for it.
+    fn advertises_only_loopback(&self, leader: BrokerId, follower: BrokerId) -> bool {
+        let hosts = &self.evidence.brokers.hosts;
+        let listeners =
+            || self.image.broker(leader).into_iter().flat_map(|it| it.end_points.iter());
+        self.loopback_brokers.contains(&leader)
+            && hosts.get(&leader) != hosts.get(&follower)
+            && listeners().all(|listener| is_loopback(&listener.host))
     }
 
     /// The replicated partitions of this leader for which no other broker could take over.
@@ -218,13 +269,15 @@ impl<'a> BrokerProblems<'a> {
                 )
             });
         let problem = DroppedBrokers.of_nodes(brokers())?.state(drops);
-        Some(problem.advise(self.move_leaders(brokers())).advise(CheckBrokerHosts.at(brokers())))
+        Some(problem.advise(CheckBrokerHosts.at(brokers())).advise(self.move_leaders(brokers())))
     }
 
     fn flapping_brokers(&self) -> Option<Diagnosis> {
         let brokers = Vec::from_iter(self.faults.flapping.clone());
         // Several brokers at once point to a common cause, and stopping them all would be an outage.
-        let action = if brokers.len() == 1 && self.has_commands {
+        let has_other_broker =
+            self.image.brokers().any(|it| it.is_active() && !brokers.contains(&it.id));
+        let action = if brokers.len() == 1 && has_other_broker && self.has_commands {
             StopFlappingBroker
         } else {
             CheckBrokerHosts
@@ -254,7 +307,7 @@ impl<'a> BrokerProblems<'a> {
             return None;
         }
         let mut racks: BTreeMap<&str, Vec<&BrokerRegistration>> = BTreeMap::new();
-        for broker in self.image.brokers() {
+        for broker in self.image.brokers().filter(|it| !self.is_drained(it.id)) {
             if let Some(rack) = &broker.rack {
                 racks.entry(rack.as_str()).or_default().push(broker);
             }
@@ -265,14 +318,20 @@ impl<'a> BrokerProblems<'a> {
     }
 
     fn fenced_brokers(&self) -> Option<Diagnosis> {
-        let brokers = || self.image.brokers().filter(|it| it.fenced).map(|broker| broker.id);
+        let brokers = || {
+            self.image
+                .brokers()
+                .filter(|it| it.fenced && !self.is_drained(it.id))
+                .map(|broker| broker.id)
+        };
         let mut problem = FencedBrokers.of_nodes(brokers())?;
         if !brokers().all(|id| self.seems_down(id)) {
             problem = problem.edit(|it| it.summary = it.summary.replace("down (fenced)", "fenced"));
         }
         // A broker may have changed its login.
         let claims = NodeReport::claims(self.evidence.reports, self.image, true);
-        let lost_brokers = brokers().filter(|id| self.can_be_given_up(*id));
+        let lost_brokers =
+            brokers().filter(|id| self.can_be_given_up(*id) && self.image.replica_count(*id) > 0);
         let problem = problem.state(claims).advise_all(self.remedies_for_absent(brokers()));
         Some(problem.advise(ReplaceBroker.at(lost_brokers)))
     }
@@ -295,8 +354,16 @@ impl<'a> BrokerProblems<'a> {
     /// What to do with these brokers, which are fenced, shutting down or not registered.
     fn remedies_for_absent(&self, brokers: impl Iterator<Item = BrokerId>) -> Vec<Remedy> {
         let mut brokers_by_action = BTreeMap::<_, Vec<_>>::new();
-        brokers.for_each(|id| brokers_by_action.entry(self.action_for(id)).or_default().push(id));
-        brokers_by_action.into_iter().filter_map(|(action, ids)| action.at(ids)).collect()
+        let mut full_disks = Vec::new();
+        for id in brokers {
+            brokers_by_action.entry(self.action_for(id)).or_default().push(id);
+            // A broker exits when its only disk is full, and again at each start.
+            if self.faults.full_disks.contains(&id) && self.may_be_down(id) {
+                full_disks.push(id);
+            }
+        }
+        let remedies = brokers_by_action.into_iter().filter_map(|(action, ids)| action.at(ids));
+        FreeBrokerDiskSpace.at(full_disks).into_iter().chain(remedies).collect()
     }
 
     /// Silence does not show that a process has ended, so it leads to a check.
@@ -334,6 +401,14 @@ impl<'a> BrokerProblems<'a> {
         self.may_be_down(id) && !self.faults.failed_logins.contains(&id)
     }
 
+    /// Whether it is down, and all replicas are on other brokers, as after a scale-down. In a cluster
+    /// without partitions, nothing shows that a broker is not needed.
+    pub(super) fn is_drained(&self, id: BrokerId) -> bool {
+        self.image.replica_count(id) == 0
+            && self.image.counts().partitions > 0
+            && self.seems_down(id)
+    }
+
     /// Moves the leaders away from the first of these brokers that has any, and that others can replace.
     fn move_leaders(&self, mut brokers: impl Iterator<Item = BrokerId>) -> Option<Remedy> {
         let is_isolated = |id| self.faults.isolated_leaders.contains_key(&id);
@@ -342,11 +417,7 @@ impl<'a> BrokerProblems<'a> {
                 && !(is_isolated(*id) && self.count_only_complete_replicas(*id) > 0)
         })?;
         let action = if self.has_commands { DemoteBroker } else { StopBroker };
-        Some(
-            action
-                .at([id])?
-                .losing(is_isolated(id).then_some("records that were written with acks=1")),
-        )
+        Some(action.at([id])?.last_resort_if(is_isolated(id)))
     }
 
     fn partitions_led_by(

@@ -122,7 +122,7 @@ fn leader_that_drops_all_followers_is_named() {
         under_min_isr_partitions t-0
           Producers with acks=all are refused. Broker 1 has a problem of its own: repair that first.
         isolated_leaders 1
-          Broker 1 has dropped brokers 2, 3 from its ISRs. Check the network and the firewalls at the listeners of broker 1. Move the leaders away from broker 1 with `yakt demote 1 --yes`. Do this only if you cannot repair the cause. That can lose records that were written with acks=1.
+          Broker 1 has dropped brokers 2, 3 from its ISRs. Check the network and the firewalls at the listeners of broker 1. To move the leaders away from broker 1, read the plan of `yakt demote 1`, and confirm it. Do this only if you cannot repair the cause. That can lose records that were written with acks=1.
         under_replicated_partitions t-0
           Replicas are out of sync. Broker 1 has a problem of its own: repair that first.
     "#]]);
@@ -165,7 +165,7 @@ fn broker_that_leaders_drop_is_named_with_the_partitions_that_it_leads() {
         partitions_of_dropped_brokers t-0
           They may take no writes, although their replicas are in sync. Broker 1 has a problem of its own: repair that first.
         dropped_brokers 1
-          Broker 1 was dropped by brokers 2, 3, and leads 1 partition. Move the leaders away from broker 1 with `yakt demote 1 --yes`. Check the disks, the network and the load of broker 1.
+          Broker 1 was dropped by brokers 2, 3, and leads 1 partition. Check the disks, the network and the load of broker 1. To move the leaders away from broker 1, read the plan of `yakt demote 1`, and confirm it. That can lose records that were written with acks=1.
         under_replicated_partitions t-1,t-2
           Replicas are out of sync. Broker 1 has a problem of its own: repair that first.
     "#]]);
@@ -231,7 +231,11 @@ fn broker_flaps_after_three_failures_until_it_is_stopped_or_stable() {
     let requests = [true, true, true, false, false, false, false, true, false, false, false];
     let counts = requests.map(|is_requested| fence_and_return(&mut watched, is_requested));
     assert_eq!(counts, [0, 0, 0, 0, 0, 1, 1, 0, 0, 0, 1]);
-    assert!(watched.hint("flapping_brokers").contains("Stop broker 1 if `yakt can-stop 1` agrees"));
+    assert!(
+        watched
+            .hint("flapping_brokers")
+            .contains("Stop broker 1 if `yakt can-stop 1 --strict` agrees")
+    );
     watched.set_fenced(1, 1, false);
     assert!(watched.hint("fenced_brokers").starts_with("Check whether broker 1 runs."));
     watched.cluster.advance_clocks(RECENT_MS);
@@ -315,7 +319,7 @@ fn silent_listener_of_an_active_broker_is_named() {
     watched.evidence.silent_listeners.insert(BrokerId(1), "127.0.0.1:9001".parse().unwrap());
     watched.assert_problems(expect![[r#"
         unreachable_brokers 1
-          Clients may be cut off, too. Broker 1: 127.0.0.1:9001. Check the network and the firewalls at the listeners of broker 1. Move the leaders away from broker 1 with `yakt demote 1 --yes`.
+          Clients may be cut off, too. Broker 1: 127.0.0.1:9001. Check the network and the firewalls at the listeners of broker 1. To move the leaders away from broker 1, read the plan of `yakt demote 1`, and confirm it. That can lose records that were written with acks=1.
     "#]]);
     watched.set_fenced(1, 1, true);
     assert_eq!(watched.names(), ["fenced_brokers 1"]);
@@ -342,7 +346,7 @@ fn running_brokers_on_several_hosts_must_not_advertise_only_the_same_addresses()
     watched.evidence.hosts = [5, 6, 7].map(|id| (BrokerId(id), id.to_string())).into();
     watched.assert_problems(expect![[r#"
         shared_broker_addresses 5,6
-          Clients and followers can reach only one of them there. Brokers 5, 6 advertise a:0, b:0. Compare advertised.listeners of brokers 5, 6 with their hosts. Correct each wrong file, and restart its broker.
+          Clients and followers can reach only one of them there. Brokers 5, 6 advertise a:0, b:0. Compare advertised.listeners of brokers 5, 6 with their hosts. Correct each wrong file, and restart its broker if `yakt can-stop ID --strict` agrees. If it refuses, see docs/maintain.md.
     "#]]);
     watched.evidence.heartbeat_times.remove(&BrokerId(5));
     assert_eq!(watched.problems(), []);

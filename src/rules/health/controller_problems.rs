@@ -8,8 +8,9 @@ use super::assessment::EVIDENCE_WAIT_MS_MAX;
 use super::diagnosis::Diagnosis;
 use super::evidence::HealthEvidence;
 use super::is_observer;
+use super::notes::{HealthNote, NoteKind};
 use super::problem_kinds::ProblemKind::*;
-use super::remedies::sentence_about;
+use super::remedies::{fill_template, sentence_about};
 use super::remedy_actions::RemedyAction::{self, *};
 use crate::ids::{BrokerId, Millis, QuorumView, ReplicaState};
 use crate::observations::quorum_observation::{HOW_TO_BEGIN_AGAIN, PeerContact};
@@ -115,16 +116,19 @@ impl<'a> ControllerProblems<'a> {
 
     fn explain_missing_leader(&self, problem: Diagnosis) -> Diagnosis {
         let (observed, own_id) = (&self.evidence.quorum, BrokerId(self.quorum.node_id));
+        if !observed.initial_contacts.is_empty() && observed.nearby_log.is_none() {
+            return self.explain_new_quorum(problem);
+        }
         if observed.is_no_member {
             let holder = observed.log_holder.filter(|id| *id != own_id);
             return problem
+                .state(observed.nearby_log.iter().map(|text| format!("{text}.")))
                 .state(sentence_about(
                     "{Controller} runs on a new directory, or is no voter.",
                     [own_id],
                 ))
                 .state(sentence_about("It has seen a metadata log at {controller}.", holder))
                 .state(holder.map(|_| format!("{HOW_TO_BEGIN_AGAIN}.")))
-                .state(observed.nearby_log.iter().map(|text| format!("{text}.")))
                 .advise(AskController.at(holder))
                 .advise(CheckControllers)
                 .advise(CorrectControllerIdentity.at([own_id]))
@@ -154,6 +158,35 @@ impl<'a> ControllerProblems<'a> {
         // An election takes a moment.
         let problem = problem.advise(AskAgain).advise(ReadControllerLogs);
         problem.advise_all(CHECKS_OF_ANSWERING_VOTERS.map(Into::into))
+    }
+
+    /// This node is an empty initial voter, and has seen no log of its cluster.
+    fn explain_new_quorum(&self, problem: Diagnosis) -> Diagnosis {
+        let observed = &self.evidence.quorum;
+        let lists = &observed.initial_voter_lists;
+        let own_list = lists.get(&BrokerId(self.quorum.node_id));
+        let contacts = observed.initial_contacts.iter();
+        let awaited =
+            contacts.filter(|(_, contact)| **contact != PeerContact::Answers).map(|(id, _)| *id);
+        let (rejecting, absent): (Vec<_>, Vec<_>) =
+            awaited.clone().partition(|id| self.contact(*id) == Some(PeerContact::Rejects));
+        // A voter sends no list if its own lacks this node, or if it knows of a log.
+        let (differing, unexplained): (Vec<_>, Vec<_>) = rejecting
+            .into_iter()
+            .partition(|id| lists.get(id).is_some_and(|list| Some(list) != own_list));
+
+        let unexplained_fact = "{Controller} {has|have} other controller.quorum.voters, or {knows|know} of a metadata log.";
+        let problem = problem
+            .state(sentence_about(unexplained_fact, unexplained.clone()))
+            .state(sentence_about("A new quorum waits for {controller}.", awaited.clone()))
+            .advise(
+                (!differing.is_empty())
+                    .then(|| CorrectVoters.with_detail(differing, &describe_voter_lists(lists))),
+            );
+        self.explain_absence(problem, &absent)
+            .state_details(["If the cluster is not new, check log.dirs and the mounts.".to_owned()])
+            .advise(AskController.at(unexplained))
+            .advise((awaited.count() == 0).then(|| AskAgain.into()))
     }
 
     fn offline_controllers(&self, ids: &[BrokerId]) -> Option<Diagnosis> {
@@ -224,9 +257,23 @@ impl<'a> ControllerProblems<'a> {
     }
 
     /// Such a member may have been given up, and blocks nothing.
-    pub(super) fn absent_joiner_note(&self) -> Option<String> {
+    pub(super) fn absent_joiner_note(&self) -> Option<HealthNote> {
         let text = "{Controller} {was|were} being added, and {is|are} down. {It becomes a voter|They become voters} after a start.";
-        sentence_about(text, self.joining_members(false))
+        NoteKind::AbsentJoiner.about(text, self.joining_members(false))
+    }
+
+    /// Such a controller can be a spare one, about to be added, or just removed.
+    pub(super) fn missing_vote_note(&self) -> Option<HealthNote> {
+        // The rows of `yakt observe` include brokers, but it never leads.
+        let rows = self.quorum.replicas.iter().filter(|_| self.quorum.leads());
+        let running = rows.filter(|row| !is_unresponsive(Some(row), self.evidence.cluster.now));
+        let joining = &self.evidence.quorum.joining_members;
+        let ids = running
+            .map(|row| row.id)
+            .filter(|id| !self.quorum.is_voter(*id) && !joining.contains(id));
+        let text = "{Controller} {runs|run} without a vote, and cannot take over from a failed voter. \
+                    To add {it|one}, run `yakt add-controller FILE` on its host.";
+        NoteKind::ControllerWithoutVote.about(text, BTreeSet::from_iter(ids))
     }
 
     fn joining_members(&self, is_running: bool) -> Vec<BrokerId> {
@@ -254,8 +301,21 @@ impl<'a> ControllerProblems<'a> {
     }
 
     fn contact(&self, id: BrokerId) -> Option<PeerContact> {
-        self.evidence.quorum.contacts.get(&id).copied()
+        let observed = &self.evidence.quorum;
+        observed.initial_contacts.get(&id).or_else(|| observed.contacts.get(&id)).copied()
     }
+}
+
+/// One sentence for each list, with the controllers that have it.
+fn describe_voter_lists(lists: &BTreeMap<BrokerId, String>) -> String {
+    let mut ids_by_list = BTreeMap::<_, Vec<_>>::new();
+    for (id, list) in lists {
+        ids_by_list.entry(list).or_default().push(*id);
+    }
+    let sentences = ids_by_list
+        .iter()
+        .map(|(list, ids)| format!("{} {list}.", fill_template("{Controller} {has|have}", ids)));
+    sentences.collect::<Vec<_>>().join(" ")
 }
 
 pub(super) fn unreachable_leader(leader: Option<BrokerId>) -> Diagnosis {

@@ -7,10 +7,15 @@ use super::{HealthProblem, NAMED_MAX};
 use crate::ids::BrokerId;
 use crate::text_escaping::escape_line;
 
+/// A cause gets a further fact only while it fits on one line of the status, in 80 columns.
+const CAUSE_BYTES_MAX: usize = 68;
+
 pub(super) struct Diagnosis {
     pub(super) kind: ProblemKind,
     /// Its hint has only the facts so far.
     problem: HealthProblem,
+    /// The facts that the short status can show, the most important one first.
+    main_facts: Vec<String>,
     remedies: Vec<Remedy>,
 }
 
@@ -31,7 +36,7 @@ impl ProblemKind {
             object_type: row.object_type.into(),
             objects: objects.into_iter().take(NAMED_MAX).collect(),
         };
-        Diagnosis { kind: self, problem, remedies: Vec::new() }
+        Diagnosis { kind: self, problem, main_facts: Vec::new(), remedies: Vec::new() }
     }
 
     /// A problem of the whole cluster; `None` unless it exists.
@@ -66,6 +71,13 @@ impl ProblemKind {
 impl Diagnosis {
     /// Adds sentences about the evidence. They are escaped here, because any of them can quote a client.
     pub(super) fn state(mut self, facts: impl IntoIterator<Item = String>) -> Self {
+        let facts = Vec::from_iter(facts);
+        self.main_facts.extend(facts.iter().map(|fact| escape_line(fact).into_owned()));
+        self.state_details(facts)
+    }
+
+    /// Adds sentences that only the hint has.
+    pub(super) fn state_details(mut self, facts: impl IntoIterator<Item = String>) -> Self {
         for fact in facts {
             let hint = self.problem.hint.to_mut();
             hint.extend((!hint.is_empty()).then_some(' '));
@@ -89,16 +101,29 @@ impl Diagnosis {
         self
     }
 
+    /// The name of the problem and its first facts; `None` without any.
+    pub(super) fn name_and_cause(&self) -> Option<(String, String)> {
+        let (first_fact, other_facts) = self.main_facts.split_first()?;
+        let mut cause = first_fact.clone();
+        for fact in other_facts {
+            if cause.len() + fact.len() >= CAUSE_BYTES_MAX {
+                break;
+            }
+            cause = format!("{cause} {fact}");
+        }
+        Some((self.problem.name.to_string(), cause))
+    }
+
     /// The problem with its whole hint, and its remedies. Fallbacks come last.
     pub(super) fn finish(self) -> (HealthProblem, Vec<AdvisedRemedy>) {
         let mut remedies: Vec<_> =
             self.remedies.iter().map(|it| it.to_advice(&self.problem.name)).collect();
         remedies.sort_by_key(|remedy| remedy.is_fallback);
         debug_assert!(
-            remedies.first().is_some_and(|it| !it.is_fallback),
+            remedies.first().is_some_and(|it| !it.is_fallback && it.can_lose.is_none()),
             "{:?} needs a harmless remedy",
             self.kind
         );
-        (self.state(remedies.iter().map(|remedy| remedy.text.clone())).problem, remedies)
+        (self.state_details(remedies.iter().map(|remedy| remedy.text.clone())).problem, remedies)
     }
 }

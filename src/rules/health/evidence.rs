@@ -95,7 +95,11 @@ pub struct ClusterCondition<'a> {
 /// Most partitions and configurations that an evaluation looks at.
 pub fn max_items_evaluated(image: &Image) -> usize {
     let counts = image.counts();
-    let partitions =
-        if PartitionProblems::may_exist_in_image(image) { counts.partitions } else { 0 };
-    partitions + if kafka_3_9::may_block_upgrade(image) { counts.topics } else { 0 }
+    let partitions = if PartitionProblems::may_exist_in_image(image) {
+        counts.partitions
+    } else {
+        image.reassigning().count()
+    };
+    let reads_topics = kafka_3_9::may_block_upgrade(image) || image.incomplete_topic_count() > 0;
+    partitions + if reads_topics { counts.topics } else { 0 }
 }

@@ -11,8 +11,11 @@ use super::remedies::fill_template;
 use super::remedy_actions::RemedyAction::{self, *};
 use super::{HealthEvidence, NAMED_MAX, NodeCondition};
 use crate::ids::{BrokerId, Millis, QuorumView};
+use crate::image::Image;
+use crate::observations::broker_measurement::BrokerMeasurement;
 use crate::observations::explanation::Explanation;
 use crate::observations::node_findings::{FindingKind, NodeFinding};
+use crate::rules::configs::overridden_settings::postpone_if_replicas_are_missing;
 
 /// With less free space than this a disk is nearly full: the default retention of the metadata log may take as much. For
 /// small disks see [`low_disk_bytes`].
@@ -57,6 +60,9 @@ pub(crate) struct NodeReport {
     /// The keys of its file that protect records, with their values.
     #[serde(default)]
     pub(crate) defaults: BTreeMap<String, String>,
+    /// What its last request for the sizes of brokers has shown. Releases up to 0.5.0 send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) measurement: Option<BrokerMeasurement>,
     /// Its release and commit. Releases before 0.3.0 send none.
     #[serde(default)]
     pub(crate) version: Option<String>,
@@ -69,7 +75,9 @@ impl NodeReport {
 
     /// The notes in these reports, as sentences.
     pub(crate) fn notes<'a>(reports: impl IntoIterator<Item = &'a Self>) -> Vec<String> {
-        merge_findings(reports, FindingKind::Note).map(|(_, note)| note.text).collect()
+        merge_findings(reports, FindingKind::Note)
+            .map(|(ids, note)| finding_text(&ids, &note))
+            .collect()
     }
 
     pub(super) fn has_finding(&self, problem: &str) -> bool {
@@ -88,7 +96,7 @@ pub(crate) fn unreported_voters(
     responding_voters.filter(|id| reports.iter().all(|it| it.condition.node_id != id.0)).collect()
 }
 
-/// One sentence for each observation of this kind, with the nodes that have made it. Controllers mostly have equal files.
+/// Each observation of this kind, with the nodes that have made it. Controllers mostly have equal files.
 fn merge_findings<'a>(
     reports: impl IntoIterator<Item = &'a NodeReport>,
     kind: FindingKind,
@@ -102,10 +110,13 @@ fn merge_findings<'a>(
         }
     }
     findings.into_iter().take(NAMED_MAX).map(|(observation, (nodes, command))| {
-        let nodes = Vec::from_iter(nodes);
-        let text = format!("{}: {observation}.", fill_template("{Controller}", &nodes));
-        (nodes, Explanation { text, command: command.cloned() })
+        let finding = Explanation { text: observation.to_owned(), command: command.cloned() };
+        (Vec::from_iter(nodes), finding)
     })
+}
+
+fn finding_text(nodes: &[BrokerId], finding: &Explanation) -> String {
+    format!("{}: {}.", fill_template("{Controller}", nodes), finding.text)
 }
 
 /// The problems that the nodes have reported of themselves.
@@ -136,11 +147,12 @@ pub(super) fn diagnose(
     let findings = evidence.reports.iter().flat_map(|report| &report.findings);
     let mut names: BTreeSet<_> = findings.map(|finding| &*finding.problem).collect();
     names.remove(FindingKind::Note.problem_name());
-    problems.extend(names.into_iter().map(|name| diagnose_finding(evidence.reports, name)));
+    let image = evidence.cluster.view.image;
+    problems.extend(names.into_iter().map(|name| diagnose_finding(evidence.reports, name, image)));
     problems
 }
 
-fn diagnose_finding(reports: &[NodeReport], name: &str) -> Option<Diagnosis> {
+fn diagnose_finding(reports: &[NodeReport], name: &str, image: &Image) -> Option<Diagnosis> {
     let (kind, reports) =
         (ProblemKind::from_name(name), reports.iter().filter(|it| it.has_finding(name)));
     let ids: Vec<_> = reports.clone().map(NodeReport::id).collect();
@@ -149,8 +161,10 @@ fn diagnose_finding(reports: &[NodeReport], name: &str) -> Option<Diagnosis> {
     let (actions, targets): (&[RemedyAction], _) = match kind {
         IneffectiveSettings => {
             let findings = merge_findings(reports, FindingKind::IneffectiveSetting);
-            return Some(problem.advise_all(findings.map(|(ids, it)| {
-                CorrectSetting.with_detail(ids, &it.text).with_command(it.command.as_ref())
+            return Some(problem.advise_all(findings.map(|(ids, finding)| {
+                let finding = postpone_if_replicas_are_missing(finding, image);
+                let text = finding_text(&ids, &finding);
+                CorrectSetting.with_detail(ids, &text).with_command(finding.command.as_ref())
             })));
         }
         StalledCommits => (&[CheckControllerDisks, CheckControllerLinks], Vec::new()),
@@ -228,7 +242,7 @@ mod tests {
         let (first, second) = (("ineffective_settings", "a=2"), ("ineffective_settings", "b=1"));
         let reports =
             [report(1, &[first, second]), report(2, &[first]), report(3, &[("notes", "c=3")])];
-        let (problem, _) = diagnose_finding(&reports, first.0).unwrap().finish();
+        let (problem, _) = diagnose_finding(&reports, first.0, &Image::default()).unwrap().finish();
         assert_eq!(problem.hint, "Controllers 1, 2: a=2. Controller 1: b=1.");
         assert_eq!(NodeReport::notes(&reports), ["Controller 3: c=3."]);
     }

@@ -19,6 +19,7 @@ use super::NAMED_MAX;
 use super::diagnosis::Diagnosis;
 use super::problem_kinds::ProblemKind;
 use super::remedy_actions::RemedyAction::{CheckLogDirs, ReplaceBrokerDisk};
+use super::throttled_replicas::ThrottledReplicas;
 
 /// The ids of the failed log directories that have replicas, by broker.
 pub type FailedLogDirs = BTreeMap<BrokerId, BTreeSet<Uuid>>;
@@ -33,6 +34,8 @@ pub(crate) struct PartitionProblems {
     pub(super) offline_partitions: NamedPartitions,
     /// The number of offline partitions that wait for each broker.
     pub(super) awaited_brokers: BTreeMap<BrokerId, usize>,
+    /// The number of those among them that have no other replica.
+    pub(super) awaited_single_replicas: BTreeMap<BrokerId, usize>,
     /// The brokers that Kafka would elect for offline partitions, but whose replicas are in another directory than before.
     pub(super) brokers_with_new_dirs: BTreeSet<BrokerId>,
     /// They have a leader, but fewer replicas in sync than `min.insync.replicas`.
@@ -51,12 +54,16 @@ pub(super) struct MissingReplicas {
     pub(super) brokers_with_failed_dirs: BTreeSet<BrokerId>,
     /// The other brokers, each with the leaders that it does not keep up with.
     pub(super) links: BTreeSet<ReplicationLink>,
+    /// The leaders and followers among them that throttle the replication.
+    pub(super) throttling_brokers: BTreeSet<BrokerId>,
+    /// The active brokers whose new replicas a partition needs to reach its minimum.
+    pub(super) copying_brokers: BTreeSet<BrokerId>,
 }
 
 /// A number of partitions, and the names of the first ones.
 #[derive(Clone, Default)]
 pub(super) struct NamedPartitions {
-    count: usize,
+    pub(super) count: usize,
     names: Vec<String>,
 }
 
@@ -71,24 +78,35 @@ impl PartitionProblems {
         self.offline_partitions.count + self.under_replicated.partitions.count == 0
     }
 
-    /// Looks at all partitions if any has a problem.
+    /// Looks at all partitions if the counters show a problem, and else at the reassignments.
     pub(crate) fn from_context(view: &ReadContext<'_>) -> Self {
         let mut problems = Self::default();
-        if !Self::may_exist_in_image(view.image) {
-            return problems;
-        }
+        let (mut all_partitions, mut reassigning) =
+            (view.image.partitions(), view.image.reassigning().peekable());
+        let partitions: &mut dyn Iterator<Item = PartitionView<'_>> =
+            if Self::may_exist_in_image(view.image) {
+                &mut all_partitions
+            } else if reassigning.peek().is_some() {
+                &mut reassigning
+            } else {
+                return problems;
+            };
+        let mut throttles = ThrottledReplicas::of_leaders_and_followers(view.image);
         let (min_isrs, layers) = (MinIsrLookup::of(view), ConfigLayers::of(view));
         let active_brokers = view.image.brokers().filter(|broker| broker.is_active());
         let active_brokers: HashMap<_, _, FxBuildHasher> =
             active_brokers.map(|it| (it.id, it)).collect();
         let active_broker = |id| active_brokers.get(&id).copied();
         let mut failed_brokers = Vec::new();
-        for partition in view.image.partitions() {
+        for partition in partitions {
             let leader = partition.leader();
             if leader.is_none() {
                 problems.offline_partitions.add(partition);
                 for broker in awaited_brokers(view, partition) {
                     *problems.awaited_brokers.entry(broker).or_default() += 1;
+                    if partition.replica_count() == 1 {
+                        *problems.awaited_single_replicas.entry(broker).or_default() += 1;
+                    }
                 }
                 if partition.directories().contains(&directory::REPLACED) {
                     let config =
@@ -106,11 +124,21 @@ impl PartitionProblems {
                 problems.failed_dirs.entry(broker).or_default().insert(id);
                 failed_brokers.push(broker);
             }
+            let is_active = |id| active_brokers.contains_key(&id);
             if partition.is_under_replicated() {
-                let is_active = |id| active_brokers.contains_key(&id);
-                problems.under_replicated.add(partition, is_active, &failed_brokers);
-                if leader.is_some() && is_under_min_isr(partition, &min_isrs) {
-                    problems.under_min_isr.add(partition, is_active, &failed_brokers);
+                problems.under_replicated.add(
+                    partition,
+                    is_active,
+                    &failed_brokers,
+                    &mut throttles,
+                );
+            }
+            // Brokers count the new replicas of a reassignment from the start of their copy.
+            let lacks_replicas = partition.isr_count() < partition.replica_count();
+            if leader.is_some() && lacks_replicas && is_under_min_isr(partition, &min_isrs) {
+                problems.under_min_isr.add(partition, is_active, &failed_brokers, &mut throttles);
+                if !partition.is_under_replicated() {
+                    problems.under_min_isr.add_new_replicas(partition, is_active);
                 }
             }
         }
@@ -149,11 +177,26 @@ fn is_under_min_isr(partition: PartitionView<'_>, min_isrs: &MinIsrLookup<'_>) -
 }
 
 impl MissingReplicas {
-    fn add(
+    fn add_new_replicas(
         &mut self,
         partition: PartitionView<'_>,
         is_active: impl Fn(BrokerId) -> bool,
+    ) {
+        for id in partition.adding().iter().copied().filter(|id| !partition.is_in_sync(*id)) {
+            if is_active(id) {
+                self.copying_brokers.insert(id);
+            } else {
+                self.absent_brokers.insert(id);
+            }
+        }
+    }
+
+    fn add<'a>(
+        &mut self,
+        partition: PartitionView<'a>,
+        is_active: impl Fn(BrokerId) -> bool,
         failed_brokers: &[BrokerId],
+        [throttled_leaders, throttled_followers]: &mut [ThrottledReplicas<'a>; 2],
     ) {
         self.partitions.add(partition);
         let isr = partition.isr();
@@ -163,8 +206,14 @@ impl MissingReplicas {
                 self.absent_brokers.insert(id);
             } else if failed_brokers.contains(&id) {
                 self.brokers_with_failed_dirs.insert(id);
-            } else {
-                self.links.extend(partition.leader().map(|leader| (leader, id)));
+            } else if let Some(leader) = partition.leader() {
+                self.links.insert((leader, id));
+                if throttled_leaders.contains(partition, leader) {
+                    self.throttling_brokers.insert(leader);
+                }
+                if throttled_followers.contains(partition, id) {
+                    self.throttling_brokers.insert(id);
+                }
             }
         }
     }

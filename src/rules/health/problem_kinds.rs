@@ -83,6 +83,9 @@ problem_kinds! {
     BrokersWithoutMetadata, "brokers_without_metadata", Critical, "broker", BrokersWork, BrokerFault,
         "{n} alive, but does not read the metadata log",
         "It serves outdated metadata, and does not know new topics or leaders.";
+    ExpiredBrokerCertificates, "expired_broker_certificates", Critical, "broker", BrokersWork, BrokerFault,
+        "{n} using an expired certificate or CA",
+        "Clients and followers cannot open new connections.";
     OfflinePartitions, "offline_partitions", Critical, "partition", PartitionsAreInSync, Partition,
         "{n} offline (no leader)",
         "Clients can neither read nor write.";

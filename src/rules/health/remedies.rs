@@ -16,7 +16,8 @@ pub(super) struct Remedy {
     detail: String,
     /// The command of an action whose text has none of its own.
     reported_command: Option<String>,
-    loss: Option<&'static str>,
+    /// Whether the evidence makes an action a fallback that is otherwise none.
+    is_last_resort: bool,
 }
 
 /// What to do about a problem.
@@ -61,8 +62,13 @@ impl RemedyAction {
 
 impl From<RemedyAction> for Remedy {
     fn from(action: RemedyAction) -> Self {
-        let loss = if let ActionRisk::Loses(loss) = action.row().risk { Some(loss) } else { None };
-        Self { action, targets: Vec::new(), detail: String::new(), reported_command: None, loss }
+        Self {
+            action,
+            targets: Vec::new(),
+            detail: String::new(),
+            reported_command: None,
+            is_last_resort: false,
+        }
     }
 }
 
@@ -73,9 +79,8 @@ impl From<RemedyAction> for Option<Remedy> {
 }
 
 impl Remedy {
-    /// For an action that is harmless, except in the state that the evidence shows.
-    pub(super) fn losing(self, loss: Option<&'static str>) -> Self {
-        Self { loss, ..self }
+    pub(super) fn last_resort_if(self, is_last_resort: bool) -> Self {
+        Self { is_last_resort, ..self }
     }
 
     pub(super) fn with_command(self, command: Option<&String>) -> Self {
@@ -83,26 +88,34 @@ impl Remedy {
     }
 
     pub(super) fn to_advice(&self, problem: &str) -> AdvisedRemedy {
+        self.to_advice_with_text(problem, self.action.row().text)
+    }
+
+    pub(super) fn to_advice_with_text(&self, problem: &str, template: &str) -> AdvisedRemedy {
         let row = self.action.row();
-        let mut text = self.fill(row.text);
-        if self.loss.is_some() && row.risk == ActionRisk::Harmless {
+        let quoted_command = format!("`{}`", row.command.unwrap_or_default());
+        let mut text = self.fill(&template.replace("{command}", &quoted_command));
+        let loss = match row.risk {
+            ActionRisk::MovesLeaders => Some("records that were written with acks=1"),
+            ActionRisk::Loses(loss) => Some(loss),
+            _ => None,
+        };
+        if self.is_last_resort {
             text += " Do this only if you cannot repair the cause.";
         }
-        text.extend(self.loss.map(|loss| format!(" That can lose {loss}.")));
+        text.extend(loss.map(|loss| format!(" That can lose {loss}.")));
         AdvisedRemedy {
             problem: problem.to_owned(),
             action: row.name.to_owned(),
             targets: self.targets.iter().map(|id| id.0).collect(),
             text,
-            // The command never comes from the detail, which can have the text of a client.
             command: row
-                .text
-                .split('`')
-                .nth(1)
+                .command
                 .map(|command| self.fill(command))
                 .or_else(|| self.reported_command.clone()),
-            is_fallback: self.loss.is_some() || row.risk == ActionRisk::Fallback,
-            can_lose: self.loss.map(str::to_owned),
+            is_fallback: self.is_last_resort
+                || matches!(row.risk, ActionRisk::Fallback | ActionRisk::Loses(_)),
+            can_lose: loss.map(str::to_owned),
             grants_rights: row.risk == ActionRisk::GrantsRights,
         }
     }

@@ -12,7 +12,7 @@ use crate::ids::{BrokerId, QuorumView};
 use crate::settings::{LOG_COMPARISON_KEY, Settings};
 
 /// Each note about a difference begins with this.
-pub(crate) const DIFFERENT_DEFAULTS: &str = "The voters differ in";
+pub(super) const DIFFERENT_DEFAULTS: &str = "The voters differ in";
 
 /// The values of these keys on one node.
 pub(crate) fn protective_defaults(settings: &Settings) -> BTreeMap<String, String> {

@@ -25,7 +25,7 @@ use crate::text_normalization::list;
 /// The rate in bytes per second unless the operator names one: the example of Kafka's manual.
 pub const THROTTLE_DEFAULT: u64 = 50_000_000;
 /// The keys of the rates.
-pub(super) const RATES: [&str; 2] =
+pub(crate) const RATES: [&str; 2] =
     ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
 /// The keys of the lists.
 pub(crate) const LEADER_LIST: &str = "leader.replication.throttled.replicas";

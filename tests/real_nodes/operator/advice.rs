@@ -137,8 +137,5 @@ fn unreachable_leader() -> Option<i32> {
 }
 
 pub(super) fn action_of(remedy: &AdvisedRemedy) -> RemedyAction {
-    *RemedyAction::ALL
-        .iter()
-        .find(|it| it.name() == remedy.action)
-        .expect("all nodes have one release")
+    RemedyAction::from_name(&remedy.action).expect("all nodes have one release")
 }

@@ -43,6 +43,7 @@ fn test_of(action: RemedyAction) -> RemedyTest {
         CorrectControllerLogin
         | CorrectControllerIdentity
         | CorrectBrokerLogin
+        | CorrectVoters
         | CorrectRegistration
         | RaiseSegmentBytes
         | ShowMoves
@@ -64,6 +65,9 @@ fn test_of(action: RemedyAction) -> RemedyTest {
         | FormatBroker
         | CorrectBrokersControllers
         | CorrectSetting => RealProcesses("tests/double_faults/sick_brokers.py"),
+        RaiseThrottle | FinishReassignment | FreeBrokerDiskSpace | ReplaceBrokerCertificate => {
+            RealProcesses("tests/double_faults/outages.py")
+        }
         ElectNamedBroker => RealProcesses("tests/double_faults/table_stories.py"),
         CheckLogDirs | ShowElection | ElectLeaders | ReplaceBrokerDisk | InformTopicOwners => {
             RealProcesses("docs/lost-broker.md")

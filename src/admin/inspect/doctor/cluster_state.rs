@@ -4,22 +4,24 @@ use super::Findings;
 use crate::admin::inspect::status::status_from_yakt;
 use crate::client::kafka_client::BootstrapControllers;
 use crate::ids::BrokerId;
-use crate::rules::health::{DIFFERENT_DEFAULTS, HealthProblem, ProblemKind, ProblemSeverity};
+use crate::rules::health::{HealthProblem, NoteKind, ProblemKind, ProblemSeverity};
 use crate::security::ConnectionSecurity;
 
 const CATEGORY: &str = "quorum";
 
 /// `servers` are the controllers that answer. Other checks report the errors of their connections.
-/// `running_node` is the node of the file, if it runs.
+/// `running_node` is the node of the file, if it runs. Returns whether they are known to have no
+/// leader.
 pub(super) async fn check_cluster(
     findings: &mut Findings,
     security: &ConnectionSecurity,
     servers: &[(String, u16)],
     running_node: Option<BrokerId>,
-) {
+) -> bool {
     let controllers =
         BootstrapControllers { servers: servers.to_vec(), security: security.clone() };
-    let Ok(Some((status, details))) = status_from_yakt(&controllers).await else { return };
+    let Ok(Some((status, details))) = status_from_yakt(&controllers).await else { return false };
+    let lacks_leader = status.health.problem(ProblemKind::NoLeader).is_some();
     let problems = status.health.problems.into_iter();
     let is_missed = |it: &HealthProblem| {
         it.name == ProblemKind::OfflineControllers.name()
@@ -28,8 +30,12 @@ pub(super) async fn check_cluster(
     let problems = problems.filter(|it| {
         is_missed(it) || it.object_type == "controller" && it.severity == ProblemSeverity::Critical
     });
-    let notes = details.notes.into_iter().filter(|note| note.starts_with(DIFFERENT_DEFAULTS));
+    let notes = details.notes.into_iter().filter(|note| {
+        matches!(note.kind, NoteKind::DifferentDefaults | NoteKind::ControllerWithoutVote)
+    });
+    let notes = notes.map(|note| note.full_text());
     for text in problems.map(|it| format!("{}. {}", it.summary, it.hint)).chain(notes) {
         findings.add_warning(CATEGORY, text.trim_end_matches('.'));
     }
+    lacks_leader
 }

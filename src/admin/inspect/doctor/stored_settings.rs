@@ -9,6 +9,7 @@ use tokio::time::timeout;
 use super::Findings;
 use crate::image::Image;
 use crate::node::ineffective_settings::{overridden_in_broker_files, overridden_in_own_file};
+use crate::rules::configs::overridden_settings::postpone_if_replicas_are_missing;
 use crate::rules::maintenance::stop_check::nodes_text;
 use crate::settings::Settings;
 
@@ -27,7 +28,9 @@ pub(super) async fn check_stored_settings(
     if overridden.is_empty() {
         findings.add_passed(CATEGORY, "they override no key of this file");
     }
-    overridden.into_iter().for_each(|(_, it)| findings.add_warning(CATEGORY, it.text));
+    for (_, advice) in overridden {
+        findings.add_warning(CATEGORY, postpone_if_replicas_are_missing(advice, image).text);
+    }
 
     let settings = Arc::new(settings.clone());
     let requests = overridden_in_broker_files(image, &settings);
@@ -35,7 +38,8 @@ pub(super) async fn check_stored_settings(
         return findings.add_warning(CATEGORY, "the brokers did not report their files in time");
     };
     let mut brokers_by_text = BTreeMap::<_, Vec<_>>::new();
-    for (broker, text) in overridden {
+    for (broker, advice) in overridden {
+        let text = postpone_if_replicas_are_missing(advice, image).text;
         brokers_by_text.entry(text).or_default().push(broker);
     }
     for (text, brokers) in brokers_by_text {
