@@ -258,6 +258,7 @@ def only_the_command_of_a_remedy_is_code(look: Look) -> None:
     hint = f"Its user {principal} is not in super.users. Run `{command}`, and start the broker."
     problem = {"name": "refused_brokers", "severity": "warning", "count": 1, "summary": "refused", "hint": hint, "object_type": "broker", "objects": ["101"]}
     health = {"status": "warning", "problems": [problem], "remedies": [{"problem": "refused_brokers", "command": command}], "notes": [principal]}
+    health |= {"steps": [{"problems": ["refused_brokers"], "text": hint, "command": command}], "causes": {}}
     page = look.page.context.new_page()
     page.route("**/v1/health", lambda route: route.fulfill(json=health))
     for screen in ("", "brokers/101"):
@@ -265,6 +266,7 @@ def only_the_command_of_a_remedy_is_code(look: Look) -> None:
         expect(page.get_by_role("heading", level=1)).to_have_text("Broker 101" if screen else "Overview")
         expect(page.locator(".hint")).to_have_text(f"Its user {principal} is not in super.users. Run {command}, and start the broker.")
         expect(page.locator(".hint code, .note code")).to_have_text([command])
+        expect(page.locator(".advice li code")).to_have_text([command])
     page.close()
 
 
@@ -276,7 +278,11 @@ def a_broker_that_dies_is_one_event(look: Look) -> None:
     look.cluster.create(["alone-on-104"], [[104]])
     look.cluster.create([f"on-104-{topic}" for topic in range(24)], [[104, 101]])
     look.cluster.kill(104)
-    look.sees(r"1 broker is down \(fenced\).*decommission it.*1 partition is offline")
+    look.sees(r"1 broker is down \(fenced\).*1 partition is offline.*Next steps.*fallbacks: replace broker")
+    expect(look.main().locator(".advice li").filter(has_text="Start broker 104")).to_have_count(1)
+    expect(look.main().locator(".hint").first).to_be_hidden()
+    look.main().locator(".advice summary").click()
+    look.sees("decommission it")
     look.sees(r"broker 104 is down \(fenced\): 24 topics changed leader, 1 partition offline")
     look.page.get_by_role("link", name="1 broker is down (fenced)").click()
     look.sees(r"104.*down \(fenced\) since")

@@ -27,6 +27,7 @@ import { Disks, diskUsed, SizeSources, sizeOrUnknown, usedPercent, useSizes } fr
 /** The problems that say more about a broker than its registration does, and how its state names them. */
 const FAULTS = /** @type {Record<string, string>} */ ({
   refused_brokers: "refused",
+  expired_broker_certificates: "expired certificate",
   brokers_without_metadata: "outdated metadata",
   isolated_leaders: "followers cannot reach it",
   dropped_brokers: "dropped by its leaders",
@@ -34,14 +35,14 @@ const FAULTS = /** @type {Record<string, string>} */ ({
   unreachable_brokers: "listener does not answer",
 });
 
-/** Returns a function that gives the problems of `FAULTS` that name a broker, and all remedies. The past has none. */
+/** Returns a function that gives the problems of `FAULTS` that name a broker, and the health. The past has none. */
 function useFaults() {
   const { at } = useAddress();
   const health = useRead(at === null ? "/v1/health" : null).data;
   const problems = /** @type {any[]} */ (health?.problems ?? []);
   const faultsOf = (/** @type {number | string} */ id) =>
     problems.filter((it) => it.name in FAULTS && it.objects.includes(String(id)));
-  return { faultsOf, remedies: health?.remedies };
+  return { faultsOf, health };
 }
 
 /**
@@ -185,7 +186,7 @@ export function Brokers() {
 export function Broker({ id }) {
   const read = useRead("/v1/brokers");
   const it = read.data?.brokers.find((/** @type {any} */ broker) => String(broker.id) === id);
-  const { faultsOf, remedies } = useFaults();
+  const { faultsOf, health } = useFaults();
   const faults = faultsOf(id);
   const history = html`<${RecentChanges} query=${{ action: "broker", key: id }} limit=${50} none="This node's log has no events of this broker." />`;
   const settings = html`
@@ -198,7 +199,7 @@ export function Broker({ id }) {
       html`<span><${BrokerState} broker=${it} faults=${faults} /></span>
       <span class="actions"><a href=${link("moves", "plan", { decommission: id })}>Show the plan for removing it</a></span>`
     }<//>
-    ${faults.length > 0 && html`<${Problems} problems=${faults} remedies=${remedies} />`}
+    ${faults.length > 0 && html`<${Problems} problems=${faults} health=${health} />`}
     <${Answer} read=${read}>${() => {
       if (it === undefined) {
         return html`<p class="band" role="alert">Broker ${id} is not registered.</p><h2>History</h2>${history}`;

@@ -49,7 +49,7 @@ export function Controllers() {
       }
         ${it.voters.length === 1 && " A single controller tolerates no failure: add two controllers."}</p>
       ${at === null && html`<${VotersDown} quorum=${it} />`}
-      ${at === null && problems.length > 0 && html`<${Problems} problems=${problems} remedies=${health.remedies} />`}
+      ${at === null && problems.length > 0 && html`<${Problems} problems=${problems} health=${health} />`}
       <${Replicas} label="Voters" rows=${it.voters} quorum=${it} isPast=${at !== null} />
       ${
         it.observers.length > 0 &&

@@ -122,29 +122,53 @@ function causesFirst({ problems, remedies }) {
   return problems.toSorted((a, b) => position(a) - position(b));
 }
 
-/**
- * A hint, with the commands of its remedies as code. Other backquotes can be those of a client, and stay text.
- * @param {{ name: string, hint: string }} problem
- * @param {any[]} remedies
- */
-function withCommands({ name, hint }, remedies) {
-  const commands = remedies.filter((it) => it.problem === name && it.command).map((it) => it.command);
-  if (commands.length === 0) return hint;
-  const patterns = commands.map((command) => command.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"));
-  const parts = hint.split(new RegExp(`\`(${patterns.join("|")})\``));
-  return parts.map((part, nth) => (nth % 2 === 1 ? html`<code>${part}</code>` : part));
-}
-
 /** @param {{ health: any, cluster: any }} props */
 function Health({ health, cluster }) {
   return html`
     <p class="verdict"><${HealthState} health=${health} cluster=${cluster} /></p>
-    ${health.problems.length > 0 && html`<${Problems} problems=${causesFirst(health)} remedies=${health.remedies} />`}
+    ${health.problems.length > 0 && html`<${Problems} problems=${causesFirst(health)} health=${health} />`}
     ${health.notes?.map((/** @type {string} */ note) => html`<p class="note">${note}</p>`)}`;
 }
 
-/** @param {{ problems: any[], remedies: any[] }} props */
-export function Problems({ problems, remedies }) {
+/**
+ * A text with the commands of these remedies or steps as code. Other backquotes can be those of a
+ * client, and stay text.
+ * @param {string} text
+ * @param {any[]} remedies
+ */
+function withCommands(text, remedies) {
+  const commands = remedies.flatMap((it) => it.command ?? []);
+  if (commands.length === 0) return text;
+  const patterns = commands.map((command) => command.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"));
+  const parts = text.split(new RegExp(`\`(${patterns.join("|")})\``));
+  return parts.map((part, nth) => (nth % 2 === 1 ? html`<code>${part}</code>` : part));
+}
+
+/**
+ * These problems of the health, one list of their steps, and on request the whole hints.
+ * @param {{ problems: any[], health: { remedies: any[], steps: any[], causes: Record<string, string> } }} props
+ */
+export function Problems({ problems, health: { remedies, steps, causes } }) {
+  const ownSteps = steps.filter((step) => problems.some((it) => step.problems.includes(it.name)));
+  const firstSteps = ownSteps.filter((it) => !it.is_fallback);
+  const fallbacks = ownSteps.filter((it) => it.is_fallback);
+  const risk = fallbacks.some((it) => it.can_lose) ? " (can lose data)" : "";
+  const remediesOf = (/** @type {any} */ problem) => remedies.filter((it) => it.problem === problem.name);
+  // A leader up to 0.4.0 has its advice only in the hints, so they are open if there is no step.
+  return html`
+    <${ProblemList} problems=${problems} causes=${causes} />
+    <section class="advice">
+      ${firstSteps.length > 0 && html`<h2>Next steps</h2><ol>${firstSteps.map((it) => html`<li>${withCommands(it.text, [it])}</li>`)}</ol>`}
+      <details open=${firstSteps.length === 0}>
+        <summary>Details${fallbacks.length > 0 && `, and the fallbacks: ${fallbacks.map((it) => it.text).join(", ")}${risk}`}</summary>
+        ${problems.map((it) => html`<p key=${it.name}><b>${it.summary}.</b> <span class="hint">${withCommands(it.hint, remediesOf(it))}</span></p>`)}
+        <p class="note">The packages install docs/ in /usr/share/doc/yakt.</p>
+      </details>
+    </section>`;
+}
+
+/** @param {{ problems: any[], causes: Record<string, string> }} props */
+function ProblemList({ problems, causes }) {
   return html`
     <ul class="problems">${problems.map((/** @type {any} */ problem) => {
       const lists = { partition: "partitions", broker: "brokers", controller: "controllers", rule: "policy" };
@@ -154,7 +178,7 @@ export function Problems({ problems, remedies }) {
       <li key=${problem.name} class=${level(problem.severity)}>
         <a class="summary" href=${list}><${State} is=${level(problem.severity)}>${problem.summary}<//></a>
         <span class="objects"><${ProblemObjects} problem=${problem} />${more > 0 && html` <a href=${list}>and ${number(more)} more</a>`}</span>
-        <span class="hint">${withCommands(problem, remedies)}</span>
+        ${problem.name in causes && html`<span class="cause">${causes[problem.name]}</span>`}
       </li>`;
     })}</ul>`;
 }
