@@ -173,7 +173,7 @@ tests:
   - name: a broker that is fenced for a moment, again and again
     interval: 1m
     input_series:
-      - { series: 'yakt_brokers{state="fenced", job="a", instance="1"}', values: "0 1 0 1 0 1 0 1 0 1 0" }
+      - { series: 'yakt_problems{name="fenced_brokers", job="a", instance="1"}', values: "0 1 0 1 0 1 0 1 0 1 0" }
       - { series: 'yakt_problems{name="flapping_brokers", severity="warning", job="a", instance="1"}', values: "0x4 1x5" }
       - { series: 'yakt_broker_problems{broker="1", name="flapping_brokers", job="a", instance="1"}', values: "_x5 1x5" }
       - { series: 'yakt_broker_problems{broker="1", name="flapping_brokers", job="a", instance="2"}', values: "_x5 1x5" }

@@ -73,7 +73,7 @@ groups:
         annotations:
           summary: "{{ $value }} partitions have replicas out of sync"
       - alert: KafkaBrokerIsFenced
-        expr: max by (job, cluster, namespace) (yakt_brokers{state="fenced"}) > 0
+        expr: max by (job, cluster, namespace) (yakt_problems{name="fenced_brokers"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
