@@ -27,6 +27,7 @@ use tokio::time::{interval, sleep, timeout};
 use super::clients::LARGE_PACKET_BYTES;
 use super::cluster::Cluster;
 use super::faults::FaultKind;
+use super::hidden_problems::KnownProblems;
 use super::hosts::Host;
 use super::network::LinkCondition;
 use super::world;
@@ -162,7 +163,11 @@ async fn check_false_health(cluster: &Cluster) {
         let node = leader.map_or(first_node, |id| Host(id.0 as usize));
         requests.push(async move {
             let asked_at = world::elapsed();
+            let known_problems = KnownProblems::at(cluster, node);
             let health = cluster.clients.status(node).await.unwrap().flatten();
+            if let Some(health) = &health {
+                known_problems.check_reported(&KnownProblems::at(cluster, node), health);
+            }
             let last_write_at = cluster.observed().last_write.1;
             let gap = asked_at.saturating_sub(last_write_at.max(began_at));
             if health.is_some_and(|health| health.problems.is_empty()) && gap > FALSE_HEALTH_TIME {

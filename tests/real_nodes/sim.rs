@@ -7,7 +7,7 @@
 //! | who runs on it | `cluster`, `clones`, `clients`, `brokers`, `workload` |
 //! | who changes the quorum | `operator` |
 //! | what goes wrong | `faults`, `schedule` |
-//! | what must hold | `safety`, `availability`, and the files of `workload` |
+//! | what must hold | `safety`, `availability`, `hidden_problems`, and the files of `workload` |
 //! | tests | `search` (random schedules), `regressions` (stored ones), `calibration`, `scenarios` (chosen cases) |
 
 mod availability;
@@ -18,6 +18,7 @@ mod clones;
 mod cluster;
 pub(crate) mod environment;
 mod faults;
+mod hidden_problems;
 mod hosts;
 mod network;
 pub(crate) mod operator;
