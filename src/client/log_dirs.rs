@@ -109,13 +109,12 @@ fn note_faults(
     }
     let mut measurement = lock(&observations.broker_measurement);
     let measurement = measurement.get_or_insert_default();
-    measurement.measured_at = clock.now();
     match result {
         Ok(response) => {
             let volumes = response.results.iter().map(|dir| (dir.total_bytes, dir.usable_bytes));
-            measurement.note_volumes(id, broker.epoch, volumes);
+            measurement.note_volumes(id, broker.epoch, &Vec::from_iter(volumes), clock.now());
         }
-        Err(_) => _ = measurement.expired_certificates.insert(id.0, broker.epoch),
+        Err(_) => measurement.note_expired_certificate(id, broker.epoch, clock.now()),
     }
 }
 

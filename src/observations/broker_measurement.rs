@@ -13,8 +13,8 @@ const FREE_SPACE_DIVISOR: i64 = 20;
 /// A broker that gives no result keeps its entries, because a full disk may be why it is down.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BrokerMeasurement {
-    /// The time of the last result.
-    pub(crate) measured_at: Millis,
+    /// The time of the last result of each broker.
+    pub(crate) measured_at: BTreeMap<i32, Millis>,
     /// The brokers with this fault, each with the epoch of the process that has shown it.
     pub(crate) expired_certificates: BTreeMap<i32, BrokerEpoch>,
     pub(crate) full_disks: BTreeMap<i32, BrokerEpoch>,
@@ -26,21 +26,37 @@ impl BrokerMeasurement {
         &mut self,
         broker: BrokerId,
         epoch: BrokerEpoch,
-        mut volumes: impl Iterator<Item = (i64, i64)>,
+        volumes: &[(i64, i64)],
+        now: Millis,
     ) {
         self.expired_certificates.remove(&broker.0);
-        let is_nearly_full = |(total, usable): (i64, i64)| {
+        let is_nearly_full = |&(total, usable): &(i64, i64)| {
             total > 0 && (0..=total / FREE_SPACE_DIVISOR).contains(&usable)
         };
-        if volumes.any(is_nearly_full) {
+        if volumes.iter().any(is_nearly_full) {
             self.full_disks.insert(broker.0, epoch);
-        } else {
+        } else if volumes.iter().all(|(total, _)| *total >= 0) {
             self.full_disks.remove(&broker.0);
+        } else {
+            // A directory has no sizes after it has failed, which it does when its disk is full.
+            return;
         }
+        self.measured_at.insert(broker.0, now);
+    }
+
+    pub(crate) fn note_expired_certificate(
+        &mut self,
+        broker: BrokerId,
+        epoch: BrokerEpoch,
+        now: Millis,
+    ) {
+        self.expired_certificates.insert(broker.0, epoch);
+        self.measured_at.insert(broker.0, now);
     }
 
     pub(crate) fn remove_unregistered(&mut self, is_registered: impl Fn(BrokerId) -> bool) {
         self.expired_certificates.retain(|id, _| is_registered(BrokerId(*id)));
+        self.measured_at.retain(|id, _| is_registered(BrokerId(*id)));
         self.full_disks.retain(|id, _| is_registered(BrokerId(*id)));
     }
 }

@@ -190,7 +190,8 @@ fn loopback_address_is_a_note_only_beside_other_addresses_of_its_listener() {
 fn expired_certificate_is_a_problem_until_a_restart_or_a_newer_measurement() {
     let cluster = healthy_cluster();
     let epoch = cluster.image.broker(BrokerId(2)).unwrap().epoch;
-    let measured_at = |measured_at| BrokerMeasurement { measured_at, ..Default::default() };
+    let measured_at =
+        |time| BrokerMeasurement { measured_at: [(2, time)].into(), ..Default::default() };
     for (seen_epoch, other_time, expected) in
         [(epoch, 1, "replace_broker_certificate [2]"), (epoch, 3, ""), (epoch - 1, 1, "")]
     {
@@ -209,9 +210,21 @@ fn full_disk_is_a_note_and_then_the_first_step_for_its_broker() {
     let cluster = healthy_cluster();
     let (now, epoch) = (cluster.now, cluster.image.broker(BrokerId(2)).unwrap().epoch);
     let measure = |usable_bytes, age_ms: i64| {
-        let mut measurement = BrokerMeasurement { measured_at: now - age_ms, ..Default::default() };
-        measurement.note_volumes(BrokerId(2), epoch, [(-1, -1), (100, usable_bytes)].into_iter());
-        move |it: &mut Observed| it.reports[1].measurement = Some(measurement)
+        let mut measurement = BrokerMeasurement::default();
+        measurement.note_volumes(
+            BrokerId(2),
+            epoch,
+            &[(100, 50), (100, usable_bytes)],
+            now - age_ms - 1,
+        );
+        // The leader measures when a directory has failed, and gets no size of that one.
+        let mut later = BrokerMeasurement::default();
+        later.note_volumes(BrokerId(1), epoch, &[(100, 50)], now);
+        later.note_volumes(BrokerId(2), epoch, &[(100, 50), (-1, -1)], now);
+        move |it: &mut Observed| {
+            it.reports[0].measurement = Some(later);
+            it.reports[1].measurement = Some(measurement);
+        }
     };
     let notes = |edit| notes_of_healthy(&assess_after(&cluster, edit));
     assert_eq!([measure(6, 0), measure(5, DISK_MEASUREMENT_AGE_MS_MAX + 1)].map(notes), ["", ""]);

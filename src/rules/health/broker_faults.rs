@@ -11,10 +11,9 @@ use std::sync::Arc;
 use super::partition_problems::ReplicationLink;
 use super::recent_events::RecentEvents;
 use super::refusals::refused_broker_ids;
-use super::{ClusterCondition, HealthEvidence, is_observer};
+use super::{ClusterCondition, HealthEvidence, NodeReport, is_observer};
 use crate::ids::{BrokerEpoch, BrokerId, Millis};
 use crate::image::Image;
-use crate::observations::broker_measurement::BrokerMeasurement;
 use crate::rules::maintenance::broker_reliability::report_timeout_ms;
 use crate::settings::Settings;
 
@@ -108,17 +107,18 @@ impl BrokerFaults {
         let is_drop =
             |link: &ReplicationLink| evidence.events.has_dropped(image, *link, cluster.now);
         faults.attribute_drops(&links.iter().copied().filter(is_drop).collect::<Vec<_>>());
-        let measurements = reports.iter().filter_map(|report| report.measurement.as_ref());
-        if let Some(newest) = measurements.max_by_key(|measurement| measurement.measured_at) {
-            faults.add_measurement(cluster, newest);
-        }
+        faults.add_measurements(cluster, reports);
         faults
     }
 
     /// A restart of a broker usually ends a repair, so the faults of earlier processes do not count.
-    fn add_measurement(&mut self, cluster: &ClusterCondition<'_>, measurement: &BrokerMeasurement) {
-        let is_recent = cluster.now - measurement.measured_at <= DISK_MEASUREMENT_AGE_MS_MAX;
+    fn add_measurements(&mut self, cluster: &ClusterCondition<'_>, reports: &[NodeReport]) {
         for broker in cluster.view.image.brokers() {
+            let measurements = reports.iter().filter_map(|report| report.measurement.as_ref());
+            let results =
+                measurements.filter_map(|it| Some((it.measured_at.get(&broker.id.0)?, it)));
+            let Some((time, measurement)) = results.max_by_key(|(time, _)| *time) else { continue };
+            let is_recent = cluster.now - time <= DISK_MEASUREMENT_AGE_MS_MAX;
             if broker.is_active()
                 && measurement.expired_certificates.get(&broker.id.0) == Some(&broker.epoch)
             {
