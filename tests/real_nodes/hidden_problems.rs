@@ -95,6 +95,9 @@ fn noticeably_down_since(cluster: &Cluster, host: Host, leader: Host) -> Option<
     let is_down = faults.has(host, |kind| {
         matches!(kind, FaultKind::Kill | FaultKind::SilentHost | FaultKind::Pause)
     });
+    // The operator can start a new process on a host during its fault.
+    let runs = cluster.process_of(host, |it| it.process.is_running()) == Some(true)
+        || cluster.broker_processes.borrow().get(&host).is_some_and(|it| it.is_running());
     let link = world::with(|it| it.network.link(host, leader));
     let is_prompt =
         link.is_cut || link == LinkCondition { delay: link.delay, ..LinkCondition::default() };
@@ -103,5 +106,5 @@ fn noticeably_down_since(cluster: &Cluster, host: Host, leader: Host) -> Option<
     let has_noticed = is_prompt
         && !faults.has(leader, |_| true)
         && world::elapsed() > since + link.delay + NOTICE_TIME;
-    (is_down && has_noticed).then_some(since)
+    (is_down && !runs && has_noticed).then_some(since)
 }

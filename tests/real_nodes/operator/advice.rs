@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `advice` | The cluster is healthy within [`STEPS_MAX`] steps. |
 //! | `false advice` | The status does not advise to start a node that runs, or to give up one that has no fault. |
-//! | `false health` | The status is not healthy while a node is down or paused. |
+//! | `false health` | The status is not healthy while a voter, or a broker with replicas, is down or paused. |
 //!
 //! `lost write` and `lost records` accept a further loss only after a remedy that has announced it.
 
@@ -118,7 +118,12 @@ impl Operator<'_> {
             self.is_broker_running(*host)
                 || self.cluster.process_of(*host, |it| it.process.is_running()) == Some(true)
         };
-        if !hosts.iter().all(runs) {
+        let state = self.cluster.state(leader).expect("it runs");
+        let is_drained = |host: &Host| {
+            self.cluster.brokers().contains(host)
+                && state.image.replica_count(host.id().into()) == 0
+        };
+        if !hosts.iter().all(|host| runs(host) || is_drained(host)) {
             world::fail("false health", "a node is down or paused");
         }
         self.end_faults(|_| true);
