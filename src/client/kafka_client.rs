@@ -40,7 +40,7 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The error if a listener closes the connection without a response.
 const CLOSED: &str = "it closed the connection; it may require TLS or authentication (--command-config), or be a new or removed controller without a leader";
 /// The error if it has responded before, which rules out TLS. ApiVersions needs no login.
-const CLOSED_AFTER_RESPONSE: &str = "it closed the connection; it may be a new or removed controller without a leader, or require a login (--command-config)";
+const CLOSED_AFTER_RESPONSE: &str = "it closed the connection; it may be a new or removed controller without a leader, or require authentication (--command-config)";
 /// Version of Metadata requests: the first that can name no topics and prevent their creation.
 pub(crate) const METADATA_VERSION: i16 = 12;
 /// The first version of DescribeQuorum with the addresses of the voters; Kafka 3.9 added it.
