@@ -655,7 +655,9 @@ fn commands_name_a_missing_login() {
         let output = yakt_command(root.path(), &args).output().unwrap();
         let error = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(1), "{command}: {error}");
-        assert!(error.contains("it may require TLS or authentication"), "{command}: {error}");
+        // A command that has had a response to ApiVersions can rule out TLS.
+        let causes = ["require TLS or authentication", "require authentication"];
+        assert!(causes.iter().any(|cause| error.contains(cause)), "{command}: {error}");
         assert!(!error.contains("Waiting for an active controller"), "{command}: {error}");
     }
 }

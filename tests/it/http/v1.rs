@@ -154,7 +154,7 @@ async fn health_problems_have_stable_names() {
     let mut healthy_report = client.get("/v1/health").await.json();
     let claims = healthy_report.as_object_mut().unwrap().remove("claims").unwrap();
     assert_eq!(claims[0], json!({"name": "active_leader", "state": "confirmed"}));
-    let expected = json!({"status": "healthy", "node_id": 3000, "is_complete": true, "problems": [], "remedies": []});
+    let expected = json!({"status": "healthy", "node_id": 3000, "is_complete": true, "problems": [], "remedies": [], "steps": [], "causes": {}});
     assert_eq!(healthy_report, expected);
 
     let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": 1}}).to_string();
