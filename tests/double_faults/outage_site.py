@@ -28,6 +28,8 @@ from harness.stock import NEWEST, StockCluster, format_node, older_version
 BROKERS = (1, 2, 3)
 SETTINGS = {"replica.lag.time.max.ms": 10_000, "leader.imbalance.check.interval.seconds": 2}
 SETTINGS |= {"auto.create.topics.enable": "false", "log.segment.delete.delay.ms": 0}
+# Any throttle lets one request pass in each window of 11 s.
+SETTINGS |= {"replica.fetch.max.bytes": 100_000}
 # The first consumer creates this topic, while broker 1 is the only one.
 SETTINGS |= {"offsets.topic.replication.factor": 1}
 WAIT_SECONDS = 120
