@@ -452,7 +452,7 @@ struct RouterShared {
 fn shared_extensions(context: &HttpContext) -> Extensions {
     let mut extensions = Extensions::new();
     extensions.insert(broker_configs::BrokerFileCache::new(&context.settings));
-    extensions.insert(size_measurement::SizeCache::new(&context.settings));
+    extensions.insert(size_measurement::SizeCache::new(context));
     extensions.insert(history::watch_stream::SharedLogReader::default());
     extensions.insert(history::state_at::PastStates::new(context));
     extensions.insert(history::work_queue::ListQueue::default());

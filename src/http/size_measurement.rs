@@ -14,12 +14,12 @@ use serde::Serialize;
 use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
+use super::HttpContext;
 use crate::client::broker_client::BrokerConnector;
 use crate::client::log_dirs::{LogDirsResult, query_log_dirs};
 use crate::ids::{BrokerId, Millis, PartitionIndex, TopicId};
 use crate::image::{BrokerRegistration, Image, PartitionView, TopicView};
 use crate::locks::lock;
-use crate::settings::Settings;
 
 /// A measurement is used for this time after its end, plus a millisecond for every [`PARTITIONS_PER_MS`].
 const REUSE_TIME: Duration = Duration::from_secs(10);
@@ -200,8 +200,10 @@ pub(crate) struct SizeCache {
 }
 
 impl SizeCache {
-    pub(super) fn new(settings: &Arc<Settings>) -> Self {
-        Self { connector: BrokerConnector::from_settings(settings), current: Arc::default() }
+    pub(super) fn new(context: &HttpContext) -> Self {
+        let connector = BrokerConnector::from_settings(&context.settings)
+            .map(|it| it.with_observations(context.health.observations(), &context.clock));
+        Self { connector, current: Arc::default() }
     }
 
     /// Waits for a fresh measurement. `image` and `now` are those for a new one.
@@ -249,7 +251,7 @@ mod tests {
 
     #[tokio::test]
     async fn measurement_is_shared_and_then_dropped() {
-        let cache = SizeCache::new(&Arc::default());
+        let cache = SizeCache { connector: None, current: Arc::default() };
         let measure = |time| {
             let measurement = SizeMeasurement { measured_at: Some(time), ..Default::default() };
             cache.get_or_start(std::future::ready(measurement).boxed(), Duration::from_millis(1))

@@ -45,6 +45,7 @@ pub(crate) async fn get_disks(
     check_has_log(&state)?;
     let image = &state.image;
     let sizes = cache.measure(image, context.clock.now()).await;
+    context.health.report_now(&context.leader).await;
     let broker_json = |broker: &BrokerRegistration| {
         let dirs = sizes.log_dirs(image, broker);
         BrokerDisksJson {

@@ -236,6 +236,16 @@ async fn sizes_of_another_broker_at_the_address_are_not_used() {
 }
 
 #[tokio::test]
+async fn health_has_the_full_disk_of_a_measurement_and_asks_no_broker() {
+    let (node, client) = start_node(|_| {}).await;
+    let broker = SizeReporter::start(&node, 1, vec![log_dir("/a", &[]).with_usable_bytes(5)]).await;
+    client.get("/v1/disks").await;
+    let notes = client.get("/v1/health").await.json()["notes"].to_string();
+    assert!(notes.contains("Broker 1 had a nearly full disk"), "{notes}");
+    assert_eq!(broker.request_count(), 1);
+}
+
+#[tokio::test]
 async fn sizes_can_be_disabled() {
     let (node, client) = start_node(|settings| settings.yakt_moves_sizes = false).await;
     let broker = SizeReporter::start(&node, 1, vec![log_dir("/a", &[("a", 0, 1)])]).await;
