@@ -10,7 +10,7 @@ const NUMBER_WIDTH: usize = 5;
 
 /// `None` if the output is no terminal, because scripts search it for whole sentences.
 pub(super) fn terminal_width() -> Option<usize> {
-    let width = std::env::var("COLUMNS").ok().and_then(|text| text.parse().ok());
+    let width = rustix::termios::tcgetwinsize(io::stdout()).ok().map(|it| usize::from(it.ws_col));
     io::stdout().is_terminal().then(|| width.filter(|width| *width > 0).unwrap_or(WIDTH_DEFAULT))
 }
 
