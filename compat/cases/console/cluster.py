@@ -67,6 +67,7 @@ class ConsoleCluster(Cluster):
     def __init__(self, folder: Path, controllers: tuple[int, ...] = CONTROLLERS, name: str = "staging") -> None:
         super().__init__(folder, "Y29uc29sZS1vZi10ZXN0cw", {node: free_address() for node in controllers})
         self.name = name
+        self.proxy = ""
         self.incarnations: dict[int, str] = {}
         self.clients: dict[str, AdminClient] = {}
 
@@ -124,8 +125,9 @@ class ConsoleCluster(Cluster):
         return json.loads(self.request(path, {"name": record, "fields": fields}))
 
     def register(self, broker: int, rack: str) -> None:
-        """A broker without a process. Clients that follow it come back to the controller."""
-        host, port = self.controller_addresses[CONTROLLERS[0]].split(":")
+        """A broker without a process. It has a port of its own, so that the controller does not complete its ISRs."""
+        self.proxy = self.proxy or listen(self.controller_addresses[CONTROLLERS[0]], {}, {})
+        host, port = self.proxy.split(":")
         fields = {"brokerId": broker, "brokerHost": host, "brokerPort": int(port), "rackId": rack}
         self.incarnations[broker] = self.post("/register_broker", "RegisterBrokerRecord", **fields)["internalUUID"]
 
