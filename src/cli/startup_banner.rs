@@ -121,7 +121,7 @@ pub(super) fn bootstrap_servers(started_node: &StartedNode<'_>) -> String {
     // A listener on all interfaces does not say how other hosts reach it, but the address of the quorum does.
     let endpoint = settings.controller_endpoint();
     let needs_host = endpoint.is_wildcard() && endpoint.port != 0;
-    match configured_addresses.first().or(bootstrap.first()) {
+    match configured_addresses.first().or_else(|| bootstrap.first()) {
         Some(address) if needs_host => address.clone(),
         _ => bootstrap_server(started_node),
     }
