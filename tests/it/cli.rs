@@ -44,6 +44,8 @@ fn node_starts_prints_addresses_and_stops() {
     );
     let cluster = node.banner_value("YAKt node 1 of cluster").replace(" is up.", "");
     assert_eq!(cluster.len(), 22);
+    #[cfg(debug_assertions)]
+    assert!(node.banner_value("Build").contains("--release"));
     assert!(!directory.path().join("yakt-broker").exists());
 
     let second_output =

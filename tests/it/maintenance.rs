@@ -1,6 +1,6 @@
 //! `yakt can-stop` and `yakt demote` on running nodes: commands, HTTP, failover, backups and upgrades.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -293,10 +293,11 @@ fn demotion_in_backup_is_applied_by_recover_but_not_restore() {
     assert_eq!(node.get_json("/v1/brokers/101/demote")["demoted"], json!([101]));
 }
 
-/// `YAKT_WITHOUT_DEMOTIONS` names a release without demotions; the default is the current build.
+/// `YAKT_WITHOUT_DEMOTIONS` names a release without demotions; the default is 0.1.0, built from git.
 #[test]
+#[ignore = "it needs an earlier release"]
 fn demotion_survives_rolling_upgrade() {
-    let released_binary = std::env::var_os("YAKT_WITHOUT_DEMOTIONS").map(PathBuf::from);
+    let released_binary = crate::binary::released_binary("YAKT_WITHOUT_DEMOTIONS", "622874c");
     let (roots, lines) =
         ([temp_directory(), temp_directory(), temp_directory()], three_voter_configs().0);
     let start = |program: Option<&Path>, index: usize| {
@@ -307,14 +308,12 @@ fn demotion_survives_rolling_upgrade() {
             &lines[index],
         )
     };
-    let mut nodes: Vec<_> = (0..3).map(|index| start(released_binary.as_deref(), index)).collect();
+    let mut nodes: Vec<_> = (0..3).map(|index| start(Some(&released_binary), index)).collect();
     nodes.iter().for_each(Node::wait_until_ready);
     populate_cluster(&nodes[0]);
     let root = roots[0].path();
-    if released_binary.is_some() {
-        let (status, error) = run_yakt(root, &nodes[0], "demote 101 --yes");
-        assert!(status == 1 && error.contains("older release"), "{error}");
-    }
+    let (status, error) = run_yakt(root, &nodes[0], "demote 101 --yes");
+    assert!(status == 1 && error.contains("older release"), "{error}");
     let restart = |nodes: &mut Vec<Node>, program: Option<&Path>, index: usize| {
         nodes.remove(index).stop();
         nodes.insert(index, start(program, index));
@@ -322,12 +321,12 @@ fn demotion_survives_rolling_upgrade() {
     };
     (0..2).for_each(|index| restart(&mut nodes, None, index));
     if leader_index(&nodes[0]) == 2 {
-        restart(&mut nodes, released_binary.as_deref(), 2);
+        restart(&mut nodes, Some(&released_binary), 2);
     }
     let report: Value =
         run_yakt(root, &nodes[0], "demote 101 --yes --wait --json").1.parse().unwrap();
     let warns = report["warnings"].to_string().contains("older release leads: upgrade controller");
-    assert!(warns || released_binary.is_none(), "{report}");
+    assert!(warns, "{report}");
     assert_eq!(partition_leaders(&nodes[2]), [102, 102, 103]);
     restart(&mut nodes, None, 2);
     nodes[2].wait_for_response_text("/v1/brokers/101/demote", "\"warnings\":[]");

@@ -4,7 +4,6 @@
 
 #![expect(clippy::disallowed_methods, reason = "other processes are polled in real time")]
 
-pub mod host;
 pub mod ports;
 pub mod process;
 pub mod client;

@@ -5,7 +5,6 @@ use std::process::Command;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
-use testkit::host::lacks_program;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -81,10 +80,8 @@ async fn run_curl(node: &Node, folder: &TempDir, path: &str, extra_args: &[&str]
 const TOPIC: &str = r#"{"name": "TopicRecord", "fields": {"name": "Likes"}}"#;
 
 #[tokio::test]
+#[ignore = "it needs curl"]
 async fn acls_authorize_https_requests() {
-    if lacks_program(&["curl"]) {
-        return;
-    }
     let folder = create_certificates();
     let node = start_https_node(&folder, AUTHORIZED).await;
     let carol = ["-E", "carol.pem"];
@@ -150,10 +147,8 @@ async fn commands_log_in_as_kafkas_tools_do() {
 
 /// Resources that are open to all still require an authenticated principal.
 #[tokio::test]
+#[ignore = "it needs curl"]
 async fn anonymous_clients_are_rejected_without_acls() {
-    if lacks_program(&["curl"]) {
-        return;
-    }
     let folder = create_certificates();
     let lines = format!("{AUTHORIZED}allow.everyone.if.no.acl.found=true\n");
     let node = start_https_node(&folder, &lines).await;
@@ -165,10 +160,8 @@ async fn anonymous_clients_are_rejected_without_acls() {
 }
 
 #[tokio::test]
+#[ignore = "it needs curl"]
 async fn without_an_authorizer_every_authenticated_user_may_write() {
-    if lacks_program(&["curl"]) {
-        return;
-    }
     let folder = create_certificates();
     let node = start_https_node(&folder, "").await;
     assert_eq!(run_curl(&node, &folder, "/v1/quorum", &[]).await.0, 200);
@@ -185,10 +178,8 @@ async fn without_an_authorizer_every_authenticated_user_may_write() {
 }
 
 #[tokio::test]
+#[ignore = "it needs curl"]
 async fn snapshots_require_super_user_without_authorizer() {
-    if lacks_program(&["curl"]) {
-        return;
-    }
     let folder = create_certificates();
     let node = start_https_node(&folder, "super.users=User:CN=carol\n").await;
     let (status, output) =
@@ -199,10 +190,8 @@ async fn snapshots_require_super_user_without_authorizer() {
 
 /// Authenticated users, with or without an authorizer.
 #[tokio::test]
+#[ignore = "it needs curl"]
 async fn disabled_writes_apply_to_all_listeners() {
-    if lacks_program(&["curl"]) {
-        return;
-    }
     let folder = create_certificates();
     for authorizer in ["", AUTHORIZED] {
         let lines = format!("{authorizer}yakt.http.writes=false\nsuper.users=User:CN=carol\n");
@@ -222,10 +211,8 @@ async fn disabled_writes_apply_to_all_listeners() {
 
 /// Where no Kafka listener authenticates its clients, Kafka wants them in super.users: that is meant for brokers.
 #[tokio::test]
+#[ignore = "it needs curl"]
 async fn anonymous_super_user_has_no_https_access() {
-    if lacks_program(&["curl"]) {
-        return;
-    }
     let folder = create_certificates();
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
          super.users=User:ANONYMOUS\n";
@@ -235,10 +222,8 @@ async fn anonymous_super_user_has_no_https_access() {
 }
 
 #[tokio::test]
+#[ignore = "it needs curl"]
 async fn certificate_is_reloaded_without_restart() {
-    if lacks_program(&["curl"]) {
-        return;
-    }
     let folder = create_certificates();
     let (context, state_sender) =
         leader_context(|config| *config = https_settings(&folder, "")).await;
@@ -259,10 +244,8 @@ async fn certificate_is_reloaded_without_restart() {
 }
 
 #[tokio::test]
+#[ignore = "it needs curl"]
 async fn unfinished_tls_handshake_times_out() {
-    if lacks_program(&["curl"]) {
-        return;
-    }
     let folder = create_certificates();
     let node = start_https_node(&folder, "").await;
     let address = node.http.addresses()[1];

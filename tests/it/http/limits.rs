@@ -6,7 +6,6 @@ use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use testkit::host::report_skipped;
 use testkit::http::Watcher;
 use testkit::node::{CLUSTER, Node as NodeProcess};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -105,13 +104,12 @@ async fn idle_connections_are_closed_at_the_limit_and_a_request_in_progress_is_n
 }
 
 #[tokio::test]
+#[ignore = "it needs a limit of 8,192 open files"]
 async fn streams_use_the_files_that_kafka_clients_leave() {
     // The share of HTTP is 1,008 of these files.
     let (file_limit, stream_count) = (8_192, 1_200);
     let limit = getrlimit(Resource::Nofile);
-    if limit.maximum.is_some_and(|maximum| maximum < file_limit) {
-        return report_skipped("the limit of open files is below 8,192");
-    }
+    assert!(limit.maximum.is_none_or(|maximum| maximum >= file_limit), "{limit:?}");
     let current = limit.maximum.or_else(|| limit.current.max(Some(file_limit)));
     setrlimit(Resource::Nofile, Rlimit { current, ..limit }).unwrap();
     let directory = temp_directory();
