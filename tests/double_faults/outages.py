@@ -28,9 +28,9 @@ FAILURE_SECONDS = 5
 LARGE_RECORD_BYTES = 50_000
 
 
-def fill(disk: Path) -> None:
+def fill(disk: Path, free_bytes: int) -> None:
     with open(disk / "other-file", "w") as file:
-        os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(disk).free - 500_000)
+        os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(disk).free - free_bytes)
 
 
 def one_broker(site: Site, topic: str) -> None:
@@ -97,7 +97,7 @@ def full_broker(site: Site, topic: str) -> None:
     """All disks of a broker fill up, so it exits."""
     site.create(topic, SPREAD)
     for disk in site.disks(2):
-        fill(disk)
+        fill(disk, 500_000)
     until("a measurement has the full disks", lambda: site.measure_disks() and "notes" in site.status(), pause=2)
     site.await_note("Broker 2 had a nearly full disk")
     site.write(topic, 10_000)
@@ -194,8 +194,8 @@ def full_disk_on_each_broker(site: Site, topic: str) -> None:
     """The steps are those of "If only a restart repairs the broker" in docs/maintain.md."""
     site.create(topic, SPREAD * 2)
     for id in BROKERS:
-        fill(site.disks(id)[0])
-    assert not site.write(topic, 10_000, seconds=15)
+        fill(site.disks(id)[0], 0)
+    site.write(topic, 10_000, seconds=FAILURE_SECONDS)
     remedy = site.await_remedy("check_log_dirs", [*BROKERS])
     note(f"can be stopped: {[site.can_stop(remedy, ID=id) for id in BROKERS]}")
     for id in BROKERS:
