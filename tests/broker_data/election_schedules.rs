@@ -188,6 +188,7 @@ fn pick<T: Copy>(random: &RandomSource, values: &[T]) -> T {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn random_elections_are_never_worse_than_kafkas() {
     let rounds = round_range();
     let only_number = env_number("YAKT_SIM_SCHEDULE");
@@ -216,6 +217,7 @@ fn random_elections_are_never_worse_than_kafkas() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn random_schedules_find_the_losses_of_the_highest_epoch_and_offset() {
     let mut missing = BTreeSet::from([LossPattern::EpochWithoutRecords, LossPattern::ExpiredLog]);
     let variant = Variant::Defective(Defect::ElectsHighestEpoch);

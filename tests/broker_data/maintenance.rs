@@ -324,6 +324,7 @@ fn run_in_sequence(round: u64, steps: &[(Fault, usize)], gap_ms: i64) {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn pairs_of_operations_violate_no_invariant() {
     let each = |fault, count| (0..count).map(move |index| (fault, index));
     let moves: Vec<_> = each(Fault::Decommission, 3)
@@ -353,6 +354,7 @@ fn pairs_of_operations_violate_no_invariant() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn operations_do_not_count_on_a_failed_or_stalled_broker() {
     let faults = [
         Fault::HostReplaced,

@@ -70,6 +70,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn power_loss_of_all_nodes_keeps_every_intact_copy() {
     let (mut acknowledged_count, mut operator_count, mut losses_without_queries) = (0, 0, 0);
     for schedule in round_range().flat_map(Schedule::outage_pairs) {

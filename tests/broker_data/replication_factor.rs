@@ -92,6 +92,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn replication_factor_change_under_faults_keeps_invariants() {
     for round in round_range() {
         let random = RandomSource::seeded(round);

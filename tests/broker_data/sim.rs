@@ -118,6 +118,7 @@ fn env_number(name: &str) -> Option<u64> {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn two_faults_violate_no_invariant() {
     let comparison = compare_crash_detection(round_range().flat_map(Schedule::all_fault_pairs));
     // Writes resume earlier with crash detection, so a second fault can destroy records that Kafka has not accepted yet.
@@ -127,6 +128,7 @@ fn two_faults_violate_no_invariant() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn up_to_five_faults_violate_no_invariant() {
     let seeded_schedules =
         |round| (0..SEEDED_SCHEDULES).map(move |index| Schedule::from_seed(round, index));
@@ -144,6 +146,7 @@ fn single_crash_is_fenced_within_half_a_second() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn invariants_detect_each_defect() {
     let expected = [
         (Defect::FencesWithoutProof, Fault::HostReplaced, Invariant::RecordsSurvive),

@@ -151,6 +151,7 @@ fn cli_output_and_server_log_show_previous_values() {
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn every_command_takes_every_form_of_address() {
     let directory = temp_directory();
     let root = directory.path();

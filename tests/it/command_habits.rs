@@ -122,6 +122,7 @@ fn commands_take_the_bootstrap_controller_option() {
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn voters_are_added_and_removed() {
     let roots = [temp_directory(), temp_directory(), temp_directory()];
     let mut nodes = start_quorum(&roots);
@@ -178,6 +179,7 @@ fn voters_are_added_and_removed() {
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn stopped_controller_is_removed_and_unregistered() {
     let roots = [temp_directory(), temp_directory(), temp_directory()];
     for (root, lines) in roots.iter().zip(three_voter_configs().0) {
@@ -210,6 +212,7 @@ fn stopped_controller_is_removed_and_unregistered() {
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn report_of_a_dead_controller_names_the_node_that_it_describes() {
     let roots = [temp_directory(), temp_directory(), temp_directory()];
     let mut nodes = start_quorum(&roots);

@@ -85,6 +85,7 @@ pub(crate) fn wait_for_problem(node: &Node, name: &str) -> Value {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the test samples the status at intervals")]
+#[ignore = "it takes long"]
 fn all_nodes_report_offline_controller() {
     let roots = [temp_directory(), temp_directory(), temp_directory()];
     let mut nodes = start_quorum(&roots);

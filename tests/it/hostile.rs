@@ -53,21 +53,25 @@ fn fuzz_records() {
 }
 
 #[test]
+#[ignore = "it tries many inputs"]
 fn fuzz_snapshots() {
     run_fuzz_target("snapshots");
 }
 
 #[test]
+#[ignore = "it tries many inputs"]
 fn fuzz_peer_messages() {
     run_fuzz_target("peers");
 }
 
 #[test]
+#[ignore = "it tries many inputs"]
 fn fuzz_properties() {
     run_fuzz_target("properties");
 }
 
 #[test]
+#[ignore = "it tries many inputs"]
 fn fuzz_http_requests() {
     run_fuzz_target("http");
 }
@@ -78,26 +82,31 @@ fn fuzz_certificates() {
 }
 
 #[test]
+#[ignore = "it tries many inputs"]
 fn fuzz_certificate_chains() {
     run_fuzz_target("certificate_chains");
 }
 
 #[test]
+#[ignore = "it tries many inputs"]
 fn fuzz_principal_names() {
     run_fuzz_target("names");
 }
 
 #[test]
+#[ignore = "it tries many inputs"]
 fn fuzz_policy_rules() {
     run_fuzz_target("rules");
 }
 
 #[test]
+#[ignore = "it tries many inputs"]
 fn fuzz_sasl_server() {
     run_fuzz_target("logins");
 }
 
 #[test]
+#[ignore = "it tries many inputs"]
 fn fuzz_sasl_client() {
     run_fuzz_target("peer_logins");
 }

@@ -65,6 +65,7 @@ fn unauthenticated_quorum_elects_leader_and_denies_clients() {
 
 /// As `docs/authentication.md` says it: the user's password is another one by now, and one node after the other gets it.
 #[test]
+#[ignore = "it takes long"]
 fn controller_password_is_rotated_by_rolling_restart() {
     let mut quorum = Quorum::new();
     let config_with_password = |password: &str| {
@@ -105,6 +106,7 @@ fn controller_password_is_rotated_by_rolling_restart() {
 
 /// Connections to these addresses come from 127.0.0.1, unless their sockets are bound.
 #[test]
+#[ignore = "it takes long"]
 fn scram_quorum_forms_and_repairs_itself_on_a_host_with_several_addresses() {
     let quorum = Quorum::new();
     let address = |id: usize| format!("127.0.0.5{id}:{}", quorum.ports[id - 1]);

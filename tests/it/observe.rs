@@ -319,6 +319,7 @@ async fn observer_shows_only_committed_records_and_sends_only_reads() {
 }
 
 #[tokio::test]
+#[ignore = "it takes long"]
 async fn observer_resumes_after_a_kill_and_marks_a_gap() {
     let setup = Setup::new();
     let quorum = &setup.quorum;

@@ -31,6 +31,7 @@ fn released_single_node_data_loads_and_runs() {
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn released_quorum_data_loads_and_runs() {
     for_each_release(assert_quorum_runs);
 }

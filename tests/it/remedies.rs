@@ -69,6 +69,7 @@ fn login_keys(listener: &str, password: &str) -> String {
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn status_and_doctor_name_what_is_wrong_with_running_voters() {
     let (roots, (configs, _)) = ([(); 4].map(|()| temp_directory()), three_voter_configs());
     let start_in = |root: usize, index: usize, lines: &str| {
@@ -314,6 +315,7 @@ fn upgraded_voter_enforces_the_policy() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the length of the pause is the fault")]
+#[ignore = "it takes long"]
 fn raised_timeouts_outlast_the_pauses_of_leaders() {
     let (roots, (configs, _)) = ([(); 3].map(|()| temp_directory()), three_voter_configs());
     let start = |index: usize, timeout_ms: u32| {

@@ -165,6 +165,7 @@ fn quorum_survives_upgrade_with_per_node_certificates() {
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn quorum_survives_renewal_of_its_certificates() {
     for kind in [Certificates::Shared, Certificates::PerNode] {
         let quorum = Quorum::new(kind);

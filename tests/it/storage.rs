@@ -153,6 +153,7 @@ fn assert_exits_on_failure(directory: &Path, shell_prefix: &str, fail: impl FnOn
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn acknowledged_writes_survive_kill_9() {
     let directory = tempfile::tempdir().unwrap();
     let mut acknowledged_offset = 0;

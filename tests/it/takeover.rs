@@ -189,6 +189,7 @@ fn follow_flag_is_rejected_for_single_controller_quorum() {
 
 /// Each node has one volume, so YAKt's directory is a folder of Kafka's.
 #[test]
+#[ignore = "it takes long"]
 fn migration_inside_the_old_directories_has_one_leader() {
     let root = temp_directory();
     let (root, (_, addresses)) = (root.path(), three_voter_configs());

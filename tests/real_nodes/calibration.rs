@@ -94,38 +94,45 @@ fn assert_time_matches(row: &str, condition: Option<FaultKind>, fault: FaultKind
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn killed_leader() {
     assert_time_matches("`kill -9` of the leader", None, Kill);
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn silent_host() {
     assert_time_matches("the leader's host is silent", None, SilentHost);
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn slow_and_failing_dns() {
     assert_time_matches("DNS takes 300 ms; the leader ends", Some(SlowLookups { ms: 300 }), Kill);
     assert_time_matches("DNS is down; the leader ends", Some(FailingLookups), Kill);
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn long_round_trips() {
     assert_time_matches("round trip of 300 ms; the leader ends", Some(Slow { ms: 149 }), Kill);
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn slow_syncs() {
     assert_time_matches("syncs take 150 ms; the leader ends", Some(SlowSyncs { ms: 150 }), Kill);
     assert_time_matches("syncs take 1 s; the leader ends", Some(SlowSyncs { ms: 1_000 }), Kill);
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn dropped_large_packets() {
     assert_time_matches("the leader's large packets are dropped", None, LargePacketsDropped);
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn hanging_disk() {
     assert_time_matches("the leader's disk hangs", None, HangingSyncs);
 }

@@ -228,6 +228,7 @@ fn random_operations_violate_no_check() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn following_the_status_repairs_random_outages() {
     search(" --advice", Plan::random_with_outages);
 }

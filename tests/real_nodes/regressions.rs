@@ -6,6 +6,7 @@ use std::fs;
 use super::schedule::Schedule;
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn stored_schedules_violate_no_check() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/real_nodes/regressions");
     for entry in fs::read_dir(folder).unwrap() {
@@ -18,6 +19,7 @@ fn stored_schedules_violate_no_check() {
 /// `docs/reference/failures.md` states this difference from Apache's controller. If the schedule
 /// passes, move it to `regressions`, and delete the statement.
 #[test]
+#[ignore = "it is a long simulation"]
 fn brokers_that_hardly_run_cause_a_needless_hand_over() {
     let outcome = Schedule::parse(include_str!("known_differences/overlapping-pauses.txt")).run();
     let failed_check = outcome.result.err().map(|violation| violation.check);

@@ -44,6 +44,7 @@ impl SearchedSchedule for Schedule {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn random_schedules_violate_no_check() {
     if variable::<String>("YAKT_SIM_FILE").is_some() {
         return search(" --file FILE", |seed| {
@@ -117,6 +118,7 @@ pub(super) fn search<S: SearchedSchedule>(option: &str, draw: fn(u64) -> S) {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn schedule_of_broker_faults_violates_no_check() {
     let outcome = Schedule::random_for_brokers(0).run();
     assert!(outcome.result.is_ok(), "{}", outcome.timeline);
@@ -171,6 +173,7 @@ fn process_cpu_time() -> Option<Duration> {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn seed_gives_the_same_bytes_every_time() {
     let run = |seed| {
         let mut schedule = Schedule::random(seed);

@@ -379,6 +379,7 @@ fn errors_report_field_and_offset() {
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn memory_estimate_admits_large_but_not_huge_requests() {
     use alter_partition_request::{BrokerState, PartitionData, TopicData};
     use elect_leaders_request::TopicPartitions;

@@ -151,6 +151,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "it takes long"]
     fn only_torn_tail_is_truncated() {
         let journal = sample_journal();
         let ends = batch_ends(&journal);

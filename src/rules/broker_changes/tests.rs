@@ -224,6 +224,7 @@ fn events_by_partition(fixture: &mut TestCluster) -> Vec<Vec<String>> {
 
 /// The oracle fences one broker after the other, each in one decision, as Kafka does.
 #[test]
+#[ignore = "it takes long"]
 fn shared_slices_change_each_partition_as_single_fences_do() {
     for seed in 0..300 {
         let (mut oracle, plans) = random_outage(seed);

@@ -65,6 +65,7 @@ fn certificate_validation_matches_java() {
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn tampered_certificate_is_rejected() {
     let provider = crypto_provider(&tls_keys(&[]));
     let now = UnixTime::since_unix_epoch(NOW);

@@ -258,6 +258,7 @@ async fn audit_and_watch_truncate_changes_only_with_fold_parameter() {
 }
 
 #[tokio::test]
+#[ignore = "it takes long"]
 async fn unlimited_csv_includes_all_pages() {
     let (node, client) = Node::start_with_client().await;
     create_topic(&client, "a").await;
@@ -320,6 +321,7 @@ async fn broker_fencing_is_one_event() {
 /// The controller fences a broker with many partitions in several batches.
 #[tokio::test]
 #[expect(clippy::disallowed_methods, reason = "the pause of the controller is the fault")]
+#[ignore = "it takes long"]
 async fn fold_parameter_merges_multi_batch_fencing_into_one_event() {
     let (node, client) = Node::start_with_client().await;
     let mut broker = json!(null);

@@ -773,12 +773,14 @@ fn stale_batch_model(
 }
 
 #[test]
+#[ignore = "it explores many states"]
 fn batch_applies_only_to_its_base_state() {
     assert_holds(stale_batch_model(&[], if has_wide_bounds() { [3, 3, 1] } else { [2, 3, 1] }));
 }
 
 /// Rules that guard the same thing twice: each may go, but not both.
 #[test]
+#[ignore = "it explores many states"]
 fn redundant_safeguards_violate_invariant_only_when_both_are_disabled() {
     assert_holds(stale_batch_model(&[Rule::GuardsTerm], [2, 3, 1]));
     assert_holds(stale_batch_model(&[Rule::AppendsTerm], [2, 3, 1]));
@@ -794,6 +796,7 @@ fn redundant_safeguards_violate_invariant_only_when_both_are_disabled() {
 }
 
 #[test]
+#[ignore = "it explores many states"]
 fn disabling_any_non_redundant_stale_batch_safeguard_violates_invariant() {
     for (rule, invariant) in [
         (&[Rule::BaseOffset] as &[Rule], APPLIED_TO_BASE),

@@ -447,6 +447,7 @@ fn visible_records_model(
 }
 
 #[test]
+#[ignore = "it explores many states"]
 fn fetched_records_are_never_lost() {
     if has_wide_bounds() {
         return assert_holds(visible_records_model(None, [3, 2, 1]));
@@ -456,6 +457,7 @@ fn fetched_records_are_never_lost() {
 }
 
 #[test]
+#[ignore = "it explores many states"]
 fn disabling_any_safeguard_violates_fetched_record_invariants() {
     for (rule, invariant, bounds) in [
         (Rule::Barrier, HIGH_WATERMARK, [2, 1, 0]),

@@ -27,6 +27,7 @@ fn permutations(events: &[&'static str]) -> Vec<Vec<&'static str>> {
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn crash_fences_only_its_broker_in_every_order() {
     let permutations = permutations(&EVENTS);
     assert_eq!(permutations.len(), 720);

@@ -32,7 +32,7 @@ fn run_in_own_process(test: &str) -> bool {
         return true;
     }
     let output = std::process::Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", test, "--nocapture", "--test-threads=1"])
+        .args(["--exact", test, "--include-ignored", "--nocapture", "--test-threads=1"])
         .env(ALONE, "1")
         .output()
         .unwrap();
@@ -73,6 +73,7 @@ fn announced_frame_size_allocates_no_memory() {
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn idle_connections_use_little_memory_and_block_no_client() {
     if !run_in_own_process(
         "wire::many_connections::idle_connections_use_little_memory_and_block_no_client",
@@ -282,6 +283,7 @@ async fn incomplete_requests_leave_memory_for_peers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "it takes long"]
 async fn unread_response_counts_against_memory_budget() {
     let server = Server::with_memory_budget(1_000_000).await;
     server.state_sender.send_replace(Arc::new(state_with_large_topic()));

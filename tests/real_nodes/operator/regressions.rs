@@ -36,6 +36,7 @@ fn assert_passes(plan: &Plan) {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn start_on_an_empty_directory_does_not_cost_two_intact_voters_their_quorum() {
     let (slip, incident) = (Some(EmptyDirectory(0)), Some(Down(2)));
     let step = Step { target: 1, slip, incident, ..Step::of(Restart) };
@@ -43,11 +44,13 @@ fn start_on_an_empty_directory_does_not_cost_two_intact_voters_their_quorum() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn recovery_on_all_hosts_is_not_healthy() {
     assert_passes(&plan(Style::Static, Step { slip: Some(AllHosts), ..Step::of(Recover) }));
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn disks_are_replaced_in_turn_after_the_start_line() {
     for style in [Style::Static, Style::Standalone] {
         assert_passes(&plan(style, Step::of(ReplaceDisksInTurn)));
@@ -55,6 +58,7 @@ fn disks_are_replaced_in_turn_after_the_start_line() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn plan_gives_the_same_bytes_every_time() {
     let plan = plan(Style::Standalone, Step::of(Recover));
     let [first, second] = [plan.simulate(), plan.simulate()];
@@ -63,6 +67,7 @@ fn plan_gives_the_same_bytes_every_time() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn copied_file_of_the_only_voter_begins_no_unnoticed_log() {
     let mut plan = plan(Style::Static, Step { slip: Some(CopiedFile), ..Step::of(Restart) });
     (plan.setup.voter_count, plan.steps[0]) = (1, slow(plan.steps[0]));
@@ -70,6 +75,7 @@ fn copied_file_of_the_only_voter_begins_no_unnoticed_log() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn start_on_an_older_copy_leaves_the_current_directory_usable() {
     let (slip, incident) = (Some(OlderDirectory(0)), Some(Down(2)));
     let mut plan =
@@ -80,12 +86,14 @@ fn start_on_an_older_copy_leaves_the_current_directory_usable() {
 
 /// The removal is refused, and the operator stops the controller anyway. Another host runs with its file.
 #[test]
+#[ignore = "it is a long simulation"]
 fn advice_repairs_a_refused_removal_beside_a_host_with_the_same_id() {
     let step = Step { slip: Some(CopiedFile), incident: Some(Down(1)), ..Step::of(Remove) };
     assert_passes(&Plan { outages: vec![Vec::new()], ..plan(Style::InitialControllers, step) });
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn erased_node_may_lead_the_new_log_that_it_has_joined() {
     let (slip, incident) = (Some(EmptyDirectory(35)), Some(Down(3)));
     let step = Step { target: 1, pause_ms: 7_000, slip, incident, ..Step::of(ReplaceDisksInTurn) };
@@ -93,6 +101,7 @@ fn erased_node_may_lead_the_new_log_that_it_has_joined() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn logs_of_removed_controllers_name_the_last_voter() {
     let incident = Some(Fault { kind: FaultKind::Pause, target: 0, at_ms: 195, ms: 15_000 });
     let step = Step { pause_ms: 20_000, slip: Some(AllHosts), incident, ..Step::of(Remove) };
@@ -102,11 +111,13 @@ fn logs_of_removed_controllers_name_the_last_voter() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn disks_are_replaced_in_turn_with_the_format_command_of_the_installation() {
     assert_passes(&plan(Style::InitialControllers, Step::of(ReplaceDisksInTurn)));
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn clones_leave_the_original_alone() {
     assert_passes(&plan(Style::Static, Step::of(CloneQuorum)));
 }

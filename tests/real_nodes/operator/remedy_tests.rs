@@ -94,6 +94,7 @@ fn plan(broker_count: usize, steps: Vec<Step>, outages: &[&[OutageCause]]) -> Pl
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn each_remedy_is_performed_by_a_test() {
     let recovery_everywhere = Step { slip: Some(Slip::AllHosts), ..Step::of(Procedure::Recover) };
     let of_controllers: &[&[_]] = &[

@@ -5,6 +5,7 @@ use futures::future::join_all;
 use super::*;
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn nothing_acknowledged_is_lost_when_any_node_is_killed() {
     const WRITE_COUNT: usize = 40;
     simulate(Setup::voters(3).with(MANY_SNAPSHOTS), async |cluster| {

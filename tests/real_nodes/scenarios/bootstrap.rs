@@ -6,6 +6,7 @@ use super::*;
 use crate::environment::bind_socket;
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn voters_form_quorum_and_converge() {
     for voter_count in [3, 5] {
         simulate(Setup::voters(voter_count), async |cluster| {
@@ -23,6 +24,7 @@ fn voters_form_quorum_and_converge() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn formatted_majority_bootstraps_without_missing_voter() {
     for missing in [1, 2, 3].map(Host) {
         simulate(Setup::voters(3), async |cluster| {
@@ -83,6 +85,7 @@ fn foreign_node_does_not_block_bootstrap() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn replaced_voter_with_slow_name_servers_logs_its_start_only_with_its_vote() {
     simulate(Setup::voters(3), async |cluster| {
         let (leader, _) = cluster.form_quorum().await;

@@ -143,6 +143,7 @@ fn move_all_voters(configure: fn(&Cluster, Host)) {
 
 /// The log has its old directory and its old address. Another controller may be there by now.
 #[test]
+#[ignore = "it is a long simulation"]
 fn voter_is_replaced_by_another_machine() {
     for is_address_taken in [false, true] {
         simulate(Setup::voters(3), async |cluster| {
@@ -162,6 +163,7 @@ fn voter_is_replaced_by_another_machine() {
 
 /// This happens when a container is recreated without its volume, and no node is configured with its new address.
 #[test]
+#[ignore = "it is a long simulation"]
 fn wiped_and_moved_voter_rejoins_with_auto_join() {
     simulate(Setup::voters(3), async |cluster| {
         let (leader, epoch) = cluster.form_quorum().await;

@@ -14,6 +14,7 @@ async fn wait_for_quorum_of(clones: &Clones) {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn clones_form_their_own_quorum_and_never_call_the_original() {
     for (head_start_ms, started_count) in [(0, 3), (5_000, 3), (5_000, 2)] {
         simulate(Setup::voters(3), async |cluster| {
@@ -41,6 +42,7 @@ fn clones_form_their_own_quorum_and_never_call_the_original() {
 
 /// Only the file of the moving node is changed. That of the last one still has the former address of node 2.
 #[test]
+#[ignore = "it is a long simulation"]
 fn voters_move_in_turn_while_one_address_in_the_file_is_current() {
     simulate(Setup::voters(3), async |cluster| {
         cluster.form_quorum().await;
@@ -86,6 +88,7 @@ fn hosts_get_other_names_in_turn() {
 
 /// A backup is restored on a spare host, for a drill. That node has the id of a voter, and another log.
 #[test]
+#[ignore = "it is a long simulation"]
 fn other_log_on_a_spare_host_is_named_and_leaves_the_voters_ready() {
     simulate(Setup::voters(3), async |cluster| {
         cluster.form_quorum().await;

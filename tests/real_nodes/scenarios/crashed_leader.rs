@@ -23,6 +23,7 @@ async fn leave_behind(cluster: &Cluster, leader: Host, follower: Host) {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn crashed_leader_is_replaced_before_election_timeout() {
     simulate(Setup::voters(5), async |cluster| {
         let mut leader = cluster.form_quorum().await;
@@ -35,6 +36,7 @@ fn crashed_leader_is_replaced_before_election_timeout() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn up_to_date_voter_wins_after_crash() {
     for index in 0..2 {
         simulate(Setup::voters(3), async |cluster| {

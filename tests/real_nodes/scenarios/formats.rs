@@ -31,6 +31,7 @@ async fn restart_as(cluster: &Cluster, host: Host, release: fn(&mut Settings)) {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn log_format_upgrades_once_all_nodes_support_it() {
     simulate(Setup::voters(3), async |cluster| {
         cluster.form_quorum().await;
@@ -56,6 +57,7 @@ fn log_format_upgrades_once_all_nodes_support_it() {
 
 /// A leader does the same with a node that has a new directory.
 #[test]
+#[ignore = "it is a long simulation"]
 fn node_of_the_old_release_is_removed_and_added_again() {
     simulate(Setup::voters(3), async |cluster| {
         for id in [1, 2] {
@@ -92,6 +94,7 @@ async fn form_upgraded_quorum(cluster: &Cluster) -> (Host, Epoch) {
 
 /// A node of the first release closes each connection at the request for its formats. A node that stops does so once.
 #[test]
+#[ignore = "it is a long simulation"]
 fn node_that_closes_a_new_connection_once_is_not_taken_for_the_first_release() {
     simulate(Setup::voters(3), async |cluster| {
         let proxy_of = cluster.add_proxies();

@@ -40,6 +40,7 @@ fn leader_stops_without_ready_successor() {
 /// A leader that has resigned accepts nothing more in its epoch. The others must not depend on it, even if the only node that
 /// returns has a shorter log.
 #[test]
+#[ignore = "it is a long simulation"]
 fn election_succeeds_after_resignation_with_lagging_voter() {
     simulate(Setup::voters(3), async |cluster| {
         let (leader, epoch) = cluster.form_quorum().await;

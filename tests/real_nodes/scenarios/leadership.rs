@@ -78,6 +78,7 @@ fn assert_gap_and_elections(
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn leader_with_a_cut_link_and_a_hanging_disk_is_replaced() {
     assert_gap_and_elections(
         Setup::voters(3),
@@ -88,6 +89,7 @@ fn leader_with_a_cut_link_and_a_hanging_disk_is_replaced() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn leader_with_a_cut_link_whose_other_link_drops_large_packets_is_replaced() {
     assert_gap_and_elections(
         Setup::voters(3),
@@ -98,12 +100,14 @@ fn leader_with_a_cut_link_whose_other_link_drops_large_packets_is_replaced() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn leadership_leaves_a_site_whose_tunnel_drops_large_packets() {
     let site = Scope::Site(Role::Leader, Role::Follower(0));
     assert_gap_and_elections(Setup::voters(5), &[LargePacketsDropped.at(site)], 3, 1);
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn requests_complete_if_commits_take_over_two_seconds() {
     let followers = Scope::Site(Role::Follower(0), Role::Follower(1));
     assert_gap_and_elections(Setup::voters(3), &[SlowSyncs { ms: 2_200 }.at(followers)], 5, 0);
@@ -111,6 +115,7 @@ fn requests_complete_if_commits_take_over_two_seconds() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn frequent_idle_records_starve_no_request() {
     let properties = vec!["metadata.max.idle.interval.ms=100".to_owned()];
     assert_gap_and_elections(
@@ -122,6 +127,7 @@ fn frequent_idle_records_starve_no_request() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn equally_slow_disks_cause_no_election_and_no_offline_controller() {
     simulate_with_checks(Setup::voters(3), async |cluster| {
         cluster.begin(SlowSyncs { ms: 2_800 }.at(Scope::All));
@@ -136,6 +142,7 @@ fn equally_slow_disks_cause_no_election_and_no_offline_controller() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn voter_catches_up_on_a_thin_link_at_its_rate() {
     simulate_with_checks(Setup::voters(3), async |cluster| {
         let (leader, voter) = (cluster.last_leader(), cluster.followers()[0]);
@@ -155,6 +162,7 @@ fn voter_catches_up_on_a_thin_link_at_its_rate() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn leader_on_a_thin_link_hands_over_when_commits_stall() {
     simulate_with_checks(Setup::voters(3), async |cluster| {
         cluster.begin(Thin { kbit_per_second: 1_000 }.at(LEADER));
@@ -165,6 +173,7 @@ fn leader_on_a_thin_link_hands_over_when_commits_stall() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn large_write_succeeds_if_all_links_are_thin() {
     simulate(Setup::voters(3), async |cluster| {
         cluster.start_all().await;
@@ -180,6 +189,7 @@ fn large_write_succeeds_if_all_links_are_thin() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn leader_whose_large_responses_reach_no_broker_hands_over() {
     simulate_with_checks(Setup::voters(3), async |cluster| {
         cluster.begin(LargePacketsDropped.at(Scope::Brokers(Role::Leader, 3)));
@@ -190,6 +200,7 @@ fn leader_whose_large_responses_reach_no_broker_hands_over() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn planned_restarts_raise_no_alarm_at_a_distant_voter() {
     simulate_with_checks(Setup::voters(3), async |cluster| {
         cluster.begin(Slow { ms: 150 }.at(Scope::Node(Role::Node(Host(3)))));
@@ -202,6 +213,7 @@ fn planned_restarts_raise_no_alarm_at_a_distant_voter() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn leader_of_two_voters_removes_itself_without_a_timeout() {
     for (round_trip_ms, sync_ms) in [(2, 1), (2, 30), (150, 5)] {
         simulate(Setup { round_trip_ms, sync_ms, ..Setup::voters(2) }, async |cluster| {

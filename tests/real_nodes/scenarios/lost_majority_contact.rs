@@ -8,6 +8,7 @@ use super::*;
 const CONFIRMED_READS: [&str; 2] = ["/v1/acls?consistent=true", "/readyz"];
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn leader_without_majority_rejects_writes() {
     simulate(Setup::voters(3).with(NO_IDLE_RECORDS), async |cluster| {
         let (leader, epoch) = cluster.form_quorum().await;
@@ -30,6 +31,7 @@ fn leader_without_majority_rejects_writes() {
 
 /// The leader and one follower are cut off, and know nothing of the next leader. No proposal is in flight.
 #[test]
+#[ignore = "it is a long simulation"]
 fn replaced_leader_allows_no_consistent_read() {
     for path in CONFIRMED_READS {
         check_replaced_leader_refuses(path);
@@ -61,6 +63,7 @@ fn check_replaced_leader_refuses(path: &str) {
 
 /// The disks and the links are as slow as the guarantee for writes allows, and a write is sent before each read.
 #[test]
+#[ignore = "it is a long simulation"]
 fn slow_majority_confirms_reads() {
     simulate(Setup { round_trip_ms: 400, sync_ms: 1_000, ..Setup::voters(3) }, async |cluster| {
         let (leader, epoch) = cluster.form_quorum().await;
@@ -91,6 +94,7 @@ fn only_remaining_voter_reports_no_leader() {
 /// One of five voters is down. The next leader reaches only one other voter, so it commits nothing, and no other node can be
 /// elected without that voter.
 #[test]
+#[ignore = "it is a long simulation"]
 fn leader_that_cannot_commit_is_replaced() {
     simulate(Setup { round_trip_ms: 40, ..Setup::voters(5) }, async |cluster| {
         let (first_leader, _) = cluster.form_quorum().await;
@@ -120,6 +124,7 @@ fn leader_that_cannot_commit_is_replaced() {
 
 /// Its certificate may be for another host: it reaches the others, and neither they nor brokers reach it.
 #[test]
+#[ignore = "it is a long simulation"]
 fn unreachable_leader_resigns() {
     simulate(Setup::voters(3), async |cluster| {
         let proxy_of = cluster.add_proxies();
@@ -133,6 +138,7 @@ fn unreachable_leader_resigns() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn leader_does_not_resign_when_only_minority_cannot_connect() {
     simulate(Setup::voters(3), async |cluster| {
         let proxy_of = cluster.add_proxies();

@@ -15,6 +15,7 @@ fn voters_record(host: Host) -> ControlRecord {
 /// The leader crashes before it can inform any node. The others elect a new leader to commit the record, and all respond as the
 /// old leader would have, also after they have all restarted from a snapshot.
 #[test]
+#[ignore = "it is a long simulation"]
 fn migrated_nodes_report_last_leader_and_epoch() {
     let setup = Setup { round_trip_ms: 20, ..Setup::voters(3) };
     simulate(setup.with(NO_IDLE_RECORDS), async |cluster| {

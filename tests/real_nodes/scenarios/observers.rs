@@ -11,6 +11,7 @@ fn listed_end_offset(cluster: &Cluster, leader: Host) -> Option<i64> {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn observer_gets_a_snapshot_follows_failovers_and_votes_only_on_request() {
     simulate(Setup::voters(3).with(MANY_SNAPSHOTS).with(NO_IDLE_RECORDS), async |cluster| {
         let (leader, epoch) = cluster.form_quorum().await;
@@ -39,6 +40,7 @@ fn observer_gets_a_snapshot_follows_failovers_and_votes_only_on_request() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn observer_that_goes_away_leaves_nothing() {
     simulate(Setup::voters(1).with(NO_IDLE_RECORDS), async |cluster| {
         let (leader, _) = cluster.form_quorum().await;

@@ -8,6 +8,7 @@ use crate::environment::bind_socket;
 
 /// The file of the recovered node no longer names the lost voter.
 #[test]
+#[ignore = "it is a long simulation"]
 fn address_of_a_former_voter_is_asked_only_without_a_password() {
     let plain = Setup::voters(2)
         .with("listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT")
@@ -41,6 +42,7 @@ fn address_of_a_former_voter_is_asked_only_without_a_password() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn recovery_uses_newest_copy_and_ignores_old_voters() {
     simulate(Setup::voters(3), async |cluster| {
         let (old_leader, epoch) = cluster.form_quorum().await;

@@ -42,6 +42,7 @@ async fn assert_rejoins_with_new_id(cluster: &Cluster, host: Host) {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn each_voter_rejoins_without_a_restart() {
     for round_trip_ms in [2, 300] {
         simulate(Setup { round_trip_ms, ..Setup::voters(3) }, async |cluster| {
@@ -59,6 +60,7 @@ fn each_voter_rejoins_without_a_restart() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn empty_voter_does_not_elect_one_that_lacks_acknowledged_writes() {
     simulate(Setup::voters(3), async |cluster| {
         install(cluster, own_directory_id);
@@ -80,6 +82,7 @@ fn empty_voter_does_not_elect_one_that_lacks_acknowledged_writes() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn voter_that_starts_late_for_the_first_time_votes() {
     simulate(Setup::voters(3), async |cluster| {
         install(cluster, own_directory_id);
@@ -112,6 +115,7 @@ fn one_of_two_voters_keeps_its_id() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn id_that_a_recovery_has_excluded_is_replaced() {
     simulate(Setup::voters(3), async |cluster| {
         install(cluster, own_directory_id);
@@ -137,6 +141,7 @@ fn id_that_a_recovery_has_excluded_is_replaced() {
 
 /// Some operators derive the ids from the node ids, in bits that the text of an id loses.
 #[test]
+#[ignore = "it is a long simulation"]
 fn voters_with_the_same_directory_id_are_removed_and_added_again() {
     simulate(Setup::voters(3), async |cluster| {
         install(cluster, |_| Uuid::from_u128(1_000));

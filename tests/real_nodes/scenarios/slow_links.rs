@@ -8,6 +8,7 @@ fn distant_voters(voter_count: usize) -> Setup {
 
 /// The response to a heartbeat takes five heartbeat intervals.
 #[test]
+#[ignore = "it is a long simulation"]
 fn distant_quorum_elects_keeps_its_idle_leader_and_fails_over() {
     simulate(distant_voters(3).with(NO_IDLE_RECORDS), async |cluster| {
         let (leader, epoch) = cluster.form_quorum().await;

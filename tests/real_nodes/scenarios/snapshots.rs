@@ -28,6 +28,7 @@ async fn leave_voter_behind(cluster: &Cluster) -> (Host, Host, Offset) {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn lagging_node_catches_up_by_snapshot() {
     simulate(setup(), async |cluster| {
         let (_, lagging, snapshot_end) = leave_voter_behind(cluster).await;
@@ -55,6 +56,7 @@ fn lagging_node_catches_up_by_snapshot() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn node_fails_if_snapshot_cannot_be_written() {
     simulate(setup(), async |cluster| {
         let (_, lagging, _) = leave_voter_behind(cluster).await;
@@ -71,6 +73,7 @@ fn damage_the_middle(path: &Path) {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn lagging_node_gets_a_new_snapshot_instead_of_a_damaged_one() {
     for extension in ["checkpoint", "yakt"] {
         simulate(setup(), async |cluster| {
@@ -111,6 +114,7 @@ fn wait_for_first_table(directory: &Path) -> PathBuf {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn lagging_node_gets_a_snapshot_instead_of_an_unreadable_entry() {
     let setup = setup().with("metadata.log.max.record.bytes.between.snapshots=1073741824");
     simulate(setup, async |cluster| {

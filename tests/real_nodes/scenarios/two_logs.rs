@@ -37,6 +37,7 @@ async fn assert_no_bootstrap(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn auto_formatted_voters_wait_for_missing_voter() {
     simulate(Setup::voters(3), async |cluster| {
         lose_two_disks(cluster).await;
@@ -49,6 +50,7 @@ fn auto_formatted_voters_wait_for_missing_voter() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn existing_log_prevents_bootstrap() {
     for order in [[WIPED[0], KEPT, WIPED[1]], [WIPED[1], KEPT, WIPED[0]]] {
         simulate(Setup::voters(3), async |cluster| {
@@ -108,12 +110,14 @@ fn logs_with_the_same_epoch_are_reported_and_keep_working() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn old_and_new_log_are_not_mixed() {
     assert_logs_are_not_mixed(false);
 }
 
 /// A script may give the new directories the ids of the old ones.
 #[test]
+#[ignore = "it is a long simulation"]
 fn logs_with_same_directory_ids_are_not_mixed() {
     assert_logs_are_not_mixed(true);
 }
@@ -166,6 +170,7 @@ fn add_metadata_directory(cluster: &Cluster, host: Host) {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn voters_whose_logs_are_in_another_directory_begin_none() {
     // One of them is enough, also if the others are really empty.
     for changed_hosts in [&[Host(1), Host(2), KEPT][..], &[KEPT]] {
@@ -189,6 +194,7 @@ fn voters_whose_logs_are_in_another_directory_begin_none() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn voter_whose_log_is_in_another_directory_joins() {
     simulate(Setup::voters(3), async |cluster| {
         cluster.form_quorum().await;

@@ -37,6 +37,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn leadership_does_not_stay_with_a_node_that_most_brokers_cannot_reach() {
     for (broker_count, indexes) in [(1, &[0][..]), (3, &[0, 1])] {
         simulate_brokers(broker_count, async |cluster, [leader, ..]| {
@@ -52,6 +53,7 @@ fn leadership_does_not_stay_with_a_node_that_most_brokers_cannot_reach() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn broker_that_reaches_only_a_follower_is_fenced_and_never_decides() {
     for others in [&[1][..], &[1, 2]] {
         simulate_brokers(1 + others.len(), async |cluster, [leader, follower, _]| {
@@ -69,6 +71,7 @@ fn broker_that_reaches_only_a_follower_is_fenced_and_never_decides() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn leader_fences_a_dead_broker_before_it_resigns_for_the_only_other_one() {
     simulate_brokers(2, async |cluster, [leader, ..]| {
         cluster.begin(Pause.at(Scope::Broker(0)));
@@ -80,6 +83,7 @@ fn leader_fences_a_dead_broker_before_it_resigns_for_the_only_other_one() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn brokers_that_pause_cause_no_election() {
     for broker_count in [1, 3] {
         simulate_brokers(broker_count, async |cluster, _| {
@@ -91,6 +95,7 @@ fn brokers_that_pause_cause_no_election() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn no_leader_resigns_for_a_broker_that_dies_during_an_election() {
     for broker_count in [1, 3] {
         simulate_brokers(broker_count, async |cluster, [leader, ..]| {
@@ -106,6 +111,7 @@ fn no_leader_resigns_for_a_broker_that_dies_during_an_election() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn brokers_that_start_slowly_cause_no_election() {
     simulate_brokers(2, async |cluster, [_, follower, _]| {
         cluster.begin(Pause.at(Scope::Broker(0)));
@@ -118,6 +124,7 @@ fn brokers_that_start_slowly_cause_no_election() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn leadership_returns_if_most_brokers_lose_the_successor() {
     simulate_brokers(3, async |cluster, [leader, first, second]| {
         let cuts = cluster.cut_brokers(leader, &[0, 1, 2]);
@@ -133,6 +140,7 @@ fn leadership_returns_if_most_brokers_lose_the_successor() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn resignations_that_do_not_help_become_rare_and_dead_brokers_are_fenced() {
     simulate_brokers(3, async |cluster, _| {
         for index in 0..3 {

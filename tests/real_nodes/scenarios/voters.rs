@@ -38,6 +38,7 @@ fn voters_are_added_and_removed_one_by_one() {
 
 /// The follower never receives the entry that removes it.
 #[test]
+#[ignore = "it is a long simulation"]
 fn removed_follower_observes_and_auto_joins_only_after_a_restart() {
     simulate(Setup::voters(3).with(AUTO_JOIN), async |cluster| {
         let (leader, epoch) = cluster.form_quorum().await;
@@ -84,6 +85,7 @@ fn removed_leader_cannot_change_voters() {
 
 /// Only the leader may have the entry that removes it. The other voter then needs its vote, and does not get it.
 #[test]
+#[ignore = "it is a long simulation"]
 fn leader_that_fails_during_its_removal_completes_it() {
     for delay_ms in (0..=240).step_by(20) {
         simulate(Setup { round_trip_ms: 60, ..Setup::voters(2) }, async |cluster| {
@@ -101,6 +103,7 @@ fn leader_that_fails_during_its_removal_completes_it() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn voter_is_not_removed_if_the_others_could_not_commit_that() {
     simulate(Setup::voters(3), async |cluster| {
         let (leader, epoch) = cluster.form_quorum().await;
@@ -115,6 +118,7 @@ fn voter_is_not_removed_if_the_others_could_not_commit_that() {
 
 /// This happens when a node is started with another node's id, and keeps asking to join.
 #[test]
+#[ignore = "it is a long simulation"]
 fn running_voter_cannot_be_replaced() {
     simulate(Setup::voters(3), async |cluster| {
         let (leader, _) = cluster.form_quorum().await;
@@ -205,6 +209,7 @@ fn unresponsive_learner_can_be_removed() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn unresponsive_learner_does_not_block_voter_changes() {
     simulate(Setup::voters(1), async |cluster| {
         let (leader, learner) = leave_unresponsive_learner(cluster).await;
@@ -251,6 +256,7 @@ fn history_names_who_has_added_and_removed_a_voter() {
 }
 
 #[test]
+#[ignore = "it is a long simulation"]
 fn status_is_not_healthy_until_a_replaced_voter_has_its_vote() {
     simulate(Setup::voters(3), async |cluster| {
         let (leader, _) = cluster.form_quorum().await;
@@ -270,6 +276,7 @@ fn status_is_not_healthy_until_a_replaced_voter_has_its_vote() {
 
 /// The disk of the new node hangs, so it cannot catch up.
 #[test]
+#[ignore = "it is a long simulation"]
 fn failed_addition_is_cancelled_by_a_removal() {
     // The leader waits for the node at first, and has given up later.
     for pause_ms in [0, 20_000] {

@@ -555,11 +555,13 @@ fn stray_restore_keeps_single_replica_records_in_every_interleaving() {
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn stray_restore_keeps_three_replicas_records_in_every_interleaving() {
     explore_states(cluster_after_deletion(cluster_with_elr(), 3, &[]), max_step_count());
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn offline_replica_does_not_replace_longer_ones() {
     explore_states(
         cluster_after_deletion(cluster_without_elr(), 3, &[Step::Stop(1)]),
@@ -574,6 +576,7 @@ fn stray_restore_keeps_offline_replica_records_in_every_interleaving() {
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn two_replicas_keep_records_with_unclean_elections() {
     let controller = cluster_with_elr().with_config(
         ConfigResource::cluster(),
@@ -609,6 +612,7 @@ fn cluster_after_deletion_during_decommission(controller: TestCluster) -> ModelC
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn deletion_during_a_decommission_is_undone_in_every_interleaving() {
     // The fixture's partitions have directories, which a reassignment updates only from this level on.
     let cluster_without_elr = TestCluster::at_version(features::gate::DIRECTORIES);

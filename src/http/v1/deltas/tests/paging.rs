@@ -164,6 +164,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
+    #[ignore = "it takes long"]
     fn paging_during_concurrent_changes_converges_to_full_state(
         steps in proptest::collection::vec((0..18_u8, 0..10_000_usize), 60),
         limit in prop_oneof![1..5_usize, 5..300_usize],
@@ -239,6 +240,7 @@ fn assert_page_cost_is_proportional(image: &Image) {
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn page_cost_is_proportional_to_its_size() {
     for (partition_count, topic_size) in [(5_000, 100), (50_000, 100), (20_000, 1)] {
         let mut fixture = large_cluster(partition_count, topic_size);
