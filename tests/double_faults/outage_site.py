@@ -142,8 +142,12 @@ class Site:
             note(f"{what}; {len(text.split())} words:\n{text}")
         return text
 
-    def await_healthy(self) -> None:
-        self.await_status("the status has no problem and no note", lambda it: not it["problems"] and "notes" not in it)
+    def await_healthy(self, beside: str | None = None) -> None:
+        """`beside` names a problem that may remain."""
+        self.await_status(
+            "the status has no problem and no note",
+            lambda status: all(it["name"] == beside for it in status["problems"]) and "notes" not in status,
+        )
 
     def await_note(self, text: str) -> None:
         self.await_status(f"the note '{text}'", lambda it: not it["problems"] and text in str(it.get("notes")))

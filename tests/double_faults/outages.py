@@ -209,14 +209,15 @@ CASES = [
     *(shared_and_local_listeners, single_replicas, rolling_restart, restart_of_all),
     *(cut_off_broker, removed_without_draining, minimum_of_three, full_broker, loopback_for_clients, loopback_for_all),
     *(forgotten_throttle, throttled_single_replica, expired_certificate, lost_single_replica, kill_of_all),
-    *(full_disk_on_each_broker, drained_broker),
+    *(drained_broker, full_disk_on_each_broker),
 ]
 
 
 def run_case(site: Site, case) -> None:
     note(f"{case.__name__}, {time.strftime('%T')}")
     destroyed = case(site, case.__name__.replace("_", "-")) or 0
-    site.await_healthy()
+    # A directory that has failed may have lost writes, so the election of its replica is unclean.
+    site.await_healthy(beside="unclean_elections" if case is full_disk_on_each_broker else None)
     lost, acknowledged = site.count_and_delete()
     say(f"{case.__name__}: {lost} of {acknowledged} acknowledged records are lost")
     assert lost == destroyed
