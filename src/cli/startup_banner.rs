@@ -212,7 +212,7 @@ mod tests {
               Data     yakt-data
             A first broker needs controller.quorum.bootstrap.servers=127.0.0.1:9093 in its broker.properties (see "Connect brokers" in docs/install.md). Format it once:
               kafka-storage.sh format -t abc -c broker.properties --no-initial-controllers"#]]
-        .assert_eq(&test_banner(&settings, "127.0.0.1:5012", None));
+        .assert_eq(&test_banner(&settings, "127.0.0.1:5012", None).replace(BUILD_LINE, ""));
         let settings = Settings { cluster_id: "abc\n".to_owned(), ..Settings::default() };
         let text = test_banner(&settings, "127.0.0.1:5012", None);
         assert!(
