@@ -106,6 +106,8 @@ def full_broker(site: Site, topic: str) -> None:
     for disk in site.disks(2):
         (disk / "other-file").unlink()
     site.start(2)
+    # The advice for this broker would otherwise name its full disk for an hour.
+    site.measure_disks()
 
 
 def loopback_for_clients(site: Site, topic: str) -> None:
@@ -183,6 +185,8 @@ def lost_single_replica(site: Site, topic: str) -> int:
 
 def kill_of_all(site: Site, topic: str) -> None:
     site.create(topic, SPREAD)
+    # YAKt sees the crash of a broker only after its first heartbeat as an unfenced broker.
+    hosts.await_heartbeats([*BROKERS], count=3)
     for id in BROKERS:
         site.cluster.brokers[id].kill()
     text = site.await_status("all brokers are fenced", lambda status: all(it["fenced"] for it in status["brokers"]))
