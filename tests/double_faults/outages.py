@@ -213,7 +213,7 @@ CASES = [
     *(shared_and_local_listeners, single_replicas, rolling_restart, restart_of_all),
     *(cut_off_broker, removed_without_draining, minimum_of_three, full_broker, loopback_for_clients, loopback_for_all),
     *(forgotten_throttle, throttled_single_replica, expired_certificate, lost_single_replica, kill_of_all),
-    *(drained_broker, full_disk_on_each_broker),
+    *(full_disk_on_each_broker, drained_broker),
 ]
 
 
