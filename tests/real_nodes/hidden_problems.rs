@@ -1,8 +1,8 @@
 //! The check `hidden problem`: the status of a leader has each voter and each broker that the
 //! simulation has stopped, and each partition that is offline or lacks a replica.
 //!
-//! It looks for each problem by itself, because one fault mostly causes several, and any of them
-//! prevents "healthy".
+//! The check verifies each problem separately. One fault usually causes several problems, so the
+//! status can omit one of them and still be unhealthy.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -123,7 +123,7 @@ async fn leader_with_an_address_of_its_own_reports_its_isr() {
         json!([[2], [2], 2])
     );
 
-    // New replicas go to a broker with a session, for which nobody else may report.
+    // New replicas are assigned to a broker with a session. Only that broker may report its ISRs.
     super::broker_configs::register_broker(&node, 3, 3).await;
     node.submit_write(create_topic_request("real", 1, 1), 7).await;
     let topic_id = &client.get("/v1/topics/real").await.json()["id"];
