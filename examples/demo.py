@@ -9,6 +9,8 @@ import signal
 import sys
 import threading
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from itertools import zip_longest
 from typing import Any
 from uuid import uuid4
@@ -74,11 +76,22 @@ class Demo:
         offset = self.quorum.at_leader(lambda leader: leader.get("/v1/quorum"))["high_watermark"] - 1
         return self.quorum.at_leader(lambda leader: frames.broker_heartbeat(leader.kafka_port, broker, epoch, offset))
 
-    def send_heartbeats(self) -> None:
-        while True:
-            time.sleep(HEARTBEAT_SECONDS)
+    def send_heartbeats(self, stop: threading.Event) -> None:
+        while not stop.wait(HEARTBEAT_SECONDS):
             for broker, epoch in self.epochs.copy().items():
                 self.heartbeat(broker, epoch)
+
+    @contextmanager
+    def heartbeats(self) -> Iterator[None]:
+        """Sends heartbeats in the background. The last one has its response before the controllers may stop."""
+        stop = threading.Event()
+        sender = threading.Thread(target=self.send_heartbeats, args=[stop], daemon=True)
+        sender.start()
+        try:
+            yield
+        finally:
+            stop.set()
+            sender.join()
 
     def create_topic(self) -> None:
         count, factor = self.quorum.at_leader(lambda leader: frames.create_topics(leader.kafka_port, TOPIC, ASSIGNMENT))
@@ -105,7 +118,6 @@ class Demo:
         leader = self.quorum.leader()
         print(f"-- Three controllers run, and node {leader.id} leads.")
         print_row("KAFKA FRAME", "RESPONSE", "DELTA FROM /v1/deltas")
-        threading.Thread(target=self.send_heartbeats, daemon=True).start()
         # Clients connect to every broker, so each gets the port of a controller that stays.
         followers = [it for it in self.quorum.controllers if it is not leader]
         for broker in BROKERS:
@@ -128,8 +140,8 @@ def main(yakt: str, keeps_cluster: bool) -> None:
     # An exception leaves the context below, which cleans up.
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda received, _: sys.exit(0 if keeps_cluster else 128 + received))
-    with start_quorum(os.path.abspath(program)) as quorum:
-        Demo(quorum).run()
+    with start_quorum(os.path.abspath(program)) as quorum, (demo := Demo(quorum)).heartbeats():
+        demo.run()
         if keeps_cluster:
             leader = quorum.leader()
             print("-- The cluster runs until Ctrl-C.")
