@@ -7,6 +7,7 @@ mod api_key;
 pub(crate) mod close_reason;
 pub mod header;
 pub mod varint;
+mod voting_status;
 
 use std::fmt;
 use std::net::IpAddr;
@@ -18,6 +19,7 @@ pub use api_key::ApiKey;
 /// type is kafka-protocol's, so requests and records need no conversion.
 pub use kafka_protocol::messages::BrokerId;
 pub use uuid::Uuid;
+pub(crate) use voting_status::VotingStatus;
 
 /// A topic's id. Kafka writes it as URL-safe base64 without padding: see [`base64()`].
 pub type TopicId = Uuid;
@@ -191,8 +193,7 @@ impl Voter {
     /// Whether this replica is that voter: both ids must match; while the voter's directory id is unknown,
     /// only the node id.
     pub fn is_replica(&self, replica: &ReplicaState) -> bool {
-        let same_directory = self.directory_id == replica.directory_id;
-        self.id == replica.id && (same_directory || self.directory_id.is_nil())
+        VotingStatus::among(std::slice::from_ref(self), replica.id, replica.directory_id).votes()
     }
 }
 
@@ -221,9 +222,10 @@ impl QuorumView {
         self.leader.is_some_and(|leader| leader == self.node_id)
     }
 
-    /// Whether this node is a voter. A removed voter may never learn who the current leader is.
+    /// Whether a voter has the id of this node, with any directory. A node without that may never
+    /// learn who the current leader is.
     pub fn votes(&self) -> bool {
-        self.voters.iter().any(|voter| voter.id == self.node_id)
+        self.is_voter(BrokerId(self.node_id))
     }
 
     /// The leader as a voter, with its endpoints, if both are known.

@@ -60,6 +60,7 @@ use openraft::Raft;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
+use crate::quorum::membership::signs::MemberEvent;
 use crate::controller::forwarded_request_codec::CHANGE_KEY;
 use crate::controller::leader_router::RemoteLeader;
 use crate::controller::{BoxedFuture, Proposal, QuorumEvent, RaftClient};
@@ -220,7 +221,7 @@ impl Quorum {
 
     /// Notes that the listeners accept connections. Returns what else this node needs before it logs that it has started.
     pub(crate) fn note_listening(&self) -> watch::Receiver<StartCondition> {
-        self.0.latencies.identities.edit_signs(|signs| signs.is_listening = true);
+        self.0.latencies.identities.note(MemberEvent::Listening);
         self.0.start_condition.clone()
     }
 

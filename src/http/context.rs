@@ -25,7 +25,7 @@ use crate::controller::operation::Operation;
 use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
 use crate::feed::snapshot_file::SnapshotId;
-use crate::ids::{ApiKey, BrokerId, METADATA_TOPIC, Millis, Offset, ReplicaState, Uuid};
+use crate::ids::{ApiKey, BrokerId, METADATA_TOPIC, Millis, Offset, ReplicaState, Uuid, VotingStatus};
 use crate::locks::lock;
 use crate::metrics::Metrics;
 use crate::refusal::{self, Refusal};
@@ -278,10 +278,10 @@ impl HttpContext {
         renewed_id.unwrap_or(self.settings.directory_id)
     }
 
-    /// Whether the committed voters have this node with its directory.
-    pub(crate) fn has_own_vote(&self) -> bool {
-        let own_key = (self.settings.node_id, self.own_directory_id());
-        self.current_state().quorum.voters.iter().any(|it| (it.id, it.directory_id) == own_key)
+    /// The status of this node among the committed voters that it has applied.
+    pub(crate) fn voting_status(&self) -> VotingStatus {
+        let state = self.current_state();
+        VotingStatus::among(&state.quorum.voters, self.settings.node_id, self.own_directory_id())
     }
 
     /// Waits like [`Self::catch_up_with_leader`], but also fails if the leader blocks a diverged broker.

@@ -81,25 +81,18 @@ async fn check_readiness(context: &HttpContext) -> Result<(), HttpError> {
     }
     context.check_ready().await?;
     // Only the state after catching up has the current voters. No other voter may stop while this one is missing.
+    let lacks_vote = !context.voting_status().votes();
     let mut configured_voters = context.settings.controller_quorum_voters.iter();
-    if configured_voters.any(|voter| voter.0 == context.settings.node_id) && lacks_vote(context) {
+    if configured_voters.any(|voter| voter.0 == context.settings.node_id) && lacks_vote {
         return Err(unready(
             "This node is not a voter, although controller.quorum.voters names it.".to_owned(),
         ));
     }
     let needs_vote = lock(observed).needs_vote;
-    if needs_vote && lacks_vote(context) {
+    if needs_vote && lacks_vote {
         return Err(unready(
             "This node is not a voter: it is being added, or was removed.".to_owned(),
         ));
     }
     Ok(())
-}
-
-/// Whether the voter set lacks this node, or has its lost directory.
-fn lacks_vote(context: &HttpContext) -> bool {
-    let (id, directory_id) = (context.settings.node_id, context.own_directory_id());
-    let state = context.current_state();
-    let mut matching_voters = state.quorum.voters.iter().filter(|voter| voter.id == id);
-    !matching_voters.any(|voter| voter.directory_id.is_nil() || voter.directory_id == directory_id)
 }

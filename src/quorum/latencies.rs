@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::log::sync_times::SyncTimes;
-use super::peers::identity_check::PeerIdentities;
+use super::peers::peer_identities::PeerIdentities;
 
 /// A vote takes two syncs, and may wait for an earlier one.
 const SYNCS_PER_ROUND: u32 = 3;
@@ -35,7 +35,7 @@ pub(crate) struct MeasuredTimes {
 
 impl Latencies {
     pub(crate) fn measured_times(&self) -> MeasuredTimes {
-        let round_trip = self.identities.round_trips().into_values().max().unwrap_or_default();
+        let round_trip = self.identities.round_trips().recent().into_values().max().unwrap_or_default();
         let sync_time = self.sync_times.expected_time();
         MeasuredTimes { sync_time, round_trip: round_trip.min(ROUND_TRIP_MAX) }
     }

@@ -28,8 +28,10 @@ use super::membership::detect_quorum_shutdown::QuorumShutdown;
 use super::membership::observers::{FetchedDataSink, ObserverFeed};
 use super::membership::status_request;
 use super::openraft_types::{TypeConfig, Vote, kafka_node_id, log_term};
-use super::peers::identity_check::PeerIdentities;
+use super::peers::peer_identities::PeerIdentities;
 use super::peers::replication_receiver::ReplicationReceiver;
+use crate::quorum::peers::identity_check::is_plausible_term;
+use crate::quorum::membership::signs::MemberEvent;
 use crate::locks::lock;
 
 /// Enough for nine voters with the longest host names.
@@ -92,11 +94,11 @@ impl PeerServer {
             version == peer_messages::request_version(key),
             self.refuse_as_too_old(header, &format!("request {key} of version {version}"))
         );
-        let status = self.identities.admit_request(header);
+        let status = self.identities.check().admit_request(header);
         if (key, status) == (peer_messages::APPEND, PeerStatus::OtherIdentity)
             && header.to.node_id == self.identities.local_key().node_id
         {
-            self.identities.edit_signs(|signs| signs.is_called_as_member = true);
+            self.identities.note(MemberEvent::CalledAsMember);
         }
         ensure_accepted(status)?;
         // With these two requests a diverged controller learns about it, and learns when it is over.
@@ -105,8 +107,8 @@ impl PeerServer {
             is_status_request || !self.identities.divergence().has_diverged(header.from),
             REFUSED
         );
-        if self.identities.member_directory(header.from.node_id) == Some(header.from.directory_id) {
-            self.identities.former_addresses().note_request_of(header.from.node_id);
+        if self.identities.membership().member_directory(header.from.node_id) == Some(header.from.directory_id) {
+            self.identities.addresses().former.note_request_of(header.from.node_id);
         }
         self.check_sender_has_informed(key, header)?;
         match key {
@@ -156,7 +158,7 @@ impl PeerServer {
             peer_messages::FORMATS => self.handle_formats(header, &mut input),
             peer_messages::SHUTDOWN_NOTICE => {
                 let from = header.from.node_id;
-                ensure!(self.identities.member(from).is_some(), "node {from} is not a member");
+                ensure!(self.identities.membership().member(from).is_some(), "node {from} is not a member");
                 let is_stopping = self.shutdown.on_member_shutdown(from);
                 Ok(self.acceptance_response(|out| {
                     peer_messages::write_shutdown_flag(out, is_stopping)
@@ -184,7 +186,7 @@ impl PeerServer {
             return Ok(());
         }
         // The sender has a log. Both of these make this node ask it.
-        self.identities.note_log_at(sender);
+        self.identities.note(MemberEvent::LogSeenAt(sender));
         self.identities.exchange_signal().notify_one();
         Err(REFUSED.into())
     }
@@ -194,7 +196,7 @@ impl PeerServer {
         header: &PeerRequestHeader,
         input: &mut ByteReader,
     ) -> Result<AppendResponse> {
-        self.identities.note_leader_contact();
+        self.identities.membership().note_leader_contact();
         let request = match peer_messages::read_append_request(
             input,
             self.log.log_format().supported_formats().newest_format,
@@ -220,7 +222,7 @@ impl PeerServer {
         let request = peer_messages::read_vote_request(input)?;
         ensure!(self.is_plausible_vote(&request.vote), REFUSED);
         let local_last_id = self.log.last_log_id();
-        ensure_accepted(self.identities.admit_vote(header, request.last_log_id, local_last_id))?;
+        ensure_accepted(self.identities.check().admit_vote(header, request.last_log_id, local_last_id))?;
         let is_pre_vote = key == peer_messages::PRE_VOTE;
         let response = self.leadership.answer_vote_request(request, is_pre_vote).await;
         let response = response.or(Err(STOPPING))?;
@@ -313,7 +315,7 @@ impl PeerServer {
     }
 
     fn is_plausible_vote(&self, vote: &Vote) -> bool {
-        let plausible = PeerIdentities::is_plausible_term(
+        let plausible = is_plausible_term(
             vote,
             self.replication_receiver.vote().leader_id.term,
         );

@@ -1,5 +1,6 @@
 //! Connections between controllers: identity checks, requests, replication, forwarding to the leader.
 
+mod addresses;
 mod commit_linger;
 pub(super) mod configured_addresses;
 pub(super) mod connect;
@@ -12,6 +13,9 @@ pub(super) mod hello;
 pub(super) mod identity_check;
 pub(super) mod peer_client;
 pub(super) mod peer_connection;
+pub(super) mod peer_identities;
+pub(super) mod peer_reply;
+mod round_trips;
 pub(super) mod raft_network;
 pub(super) mod replication_receiver;
 pub(super) mod watch_host_names;

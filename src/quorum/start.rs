@@ -39,7 +39,7 @@ use super::peers::configured_addresses;
 use super::peers::former_addresses::FormerAddresses;
 use super::peers::forward_to_leader::Forwarder;
 use super::peers::hard_states_file::PeerHardStatesFile;
-use super::peers::identity_check::PeerIdentities;
+use super::peers::peer_identities::PeerIdentities;
 use super::peers::link_progress::PeerLinks;
 use super::peers::raft_network::PeerNetwork;
 use super::peers::replication_receiver::ReplicationReceiver;
@@ -218,7 +218,7 @@ impl RaftEnvironment {
             PeerHardStatesFile::load(&settings.metadata_log_dir, identities.clone());
         let is_formatted = settings.is_formatted_by_administrator;
         identities.divergence().set_local_log(publisher.clone(), node_id, is_formatted);
-        identities.set_excluded_directories(
+        identities.excluded_directories().extend(
             settings.left_behind.iter().map(|(id, directory)| (raft_node_id(*id), *directory)),
         );
         let history =
@@ -273,10 +273,10 @@ impl RaftEnvironment {
         };
         let [newest, committed] =
             raft.with_raft_state(memberships).await.context("raft has stopped")?;
-        self.identities.former_addresses().note_memberships(&newest, &committed);
+        self.identities.addresses().former.note_memberships(&newest, &committed);
         self.identities.set_membership(&newest);
         let ReplicaKey { node_id: node, directory_id: directory } = self.identities.local_key();
-        let owners = self.identities.directory_owners(directory);
+        let owners = self.identities.membership().directory_owners(directory);
         let is_formatted_with_this_id = (self.settings.initial_voters.iter())
             .any(|voter| (voter.id, voter.directory_id) == (self.settings.node_id, directory));
         let is_own = owners.contains(&node) || is_formatted_with_this_id;
@@ -373,7 +373,7 @@ impl RaftEnvironment {
             older_copy_check::check_own_hard_state(identities(), self.store.log.clone());
         let file_task = self.hard_states_file.clone().write_periodically();
         let directory = self.settings.metadata_log_dir.clone();
-        let addresses_task = self.identities.former_addresses().write_changes(&directory);
+        let addresses_task = self.identities.addresses().former.write_changes(&directory);
         let directory_task = deleted_directory_check::watch_directory(directory, fault.clone());
         let clock_task = peer_comparison::compare_clocks(identities(), self.publisher.clone());
         vec![

@@ -102,7 +102,7 @@ impl LeadershipDriver {
     /// Whether this node becomes a candidate if its leader names it.
     pub(crate) fn accepts_succession(&self) -> bool {
         let identities = &self.0.latencies.identities;
-        identities.may_lead(identities.local_key().node_id)
+        identities.check().may_lead(identities.local_key().node_id)
             && lock(&self.0.machine).accepts_succession(Instant::now())
     }
 
@@ -188,7 +188,7 @@ impl DriverInner {
         raft_actions: mpsc::Sender<(LeadershipAction, Vote)>,
     ) -> Result<()> {
         let mut metrics = self.raft.server_metrics();
-        let mut removed_watch = self.latencies.identities.watch_removed();
+        let mut removed_watch = self.latencies.identities.membership().watch_removed();
         loop {
             let server = metrics.borrow_and_update().clone();
             let leader_vote = lock(&self.machine).lease.leader_vote;
@@ -234,8 +234,8 @@ impl DriverInner {
         NodeSituation {
             vote,
             newest_vote: self.log.vote(),
-            may_campaign: identities.can_become_candidate(),
-            other_voters: identities.other_voters(),
+            may_campaign: identities.check().can_become_candidate(),
+            other_voters: identities.membership().other_voters(),
             quorum: (state == ServerState::Leader).then(|| self.quorum_progress(&limits)),
             limits,
         }
@@ -252,8 +252,8 @@ impl DriverInner {
             let acknowledged_at =
                 metrics.heartbeat.as_ref().and_then(|times| times.get(&id)?.as_ref());
             let is_reachable =
-                identities.last_answer_age(id).is_some_and(|age| age <= limits.contact);
-            let may_lead = identities.may_lead(id);
+                identities.round_trips().last_answer_age(id).is_some_and(|age| age <= limits.contact);
+            let may_lead = identities.check().may_lead(id);
             self.links.with_link(id, |link| VoterProgress {
                 id,
                 is_responsive: acknowledged_at.is_some_and(|time| {

@@ -96,7 +96,7 @@ pub(super) fn update(
     lock(identities.observation()).sync_running_ms = running_time.as_millis() as i64;
     let metrics = sync_times.metrics();
     metrics.sync_running_ms.set(running_time.as_millis() as i64);
-    let round_trips = identities.round_trips().into_iter();
+    let round_trips = identities.round_trips().recent().into_iter();
     *lock(&metrics.round_trip_seconds) =
         round_trips.map(|(id, time)| (id, time.as_secs_f64())).collect();
 }

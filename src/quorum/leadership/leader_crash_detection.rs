@@ -25,7 +25,7 @@ use super::machine::LeadershipEvent;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::openraft_types::{Member, TypeConfig, Vote};
 use crate::quorum::peers::hello;
-use crate::quorum::peers::identity_check::PeerIdentities;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::quorum::peers::peer_connection::PeerConnection;
 
 /// The pause before a new connection. The listener of an ending process may outlive its connections by a moment.
@@ -90,13 +90,13 @@ async fn wait_for_crash(identities: &PeerIdentities, leader: u64, heartbeat: Dur
     let mut pauses = ReconnectPauses::default();
     loop {
         let Some(member) =
-            identities.member(leader).filter(|_| identities.is_listed_in_membership())
+            identities.membership().member(leader).filter(|_| identities.membership().local().status().is_member())
         else {
             // A new node learns the leader before the membership.
             sleep(pauses.pause_after_failure().min(heartbeat)).await;
             continue;
         };
-        let mut addresses = identities.candidate_addresses(leader, &member);
+        let mut addresses = identities.addresses().candidates(leader, &member);
         // An outdated address may drop packets, so the one that has accepted a connection comes first.
         addresses.sort_by_key(|address| Some(address) != accepted_address.as_ref());
         // A leader may replace its entry in the membership. The previous address then comes last.
@@ -114,7 +114,7 @@ async fn wait_for_crash(identities: &PeerIdentities, leader: u64, heartbeat: Dur
                     let has_accepted = accepted_address.as_ref() == Some(&address);
                     if has_accepted && is_connection_refused(&error) {
                         // The turns of the election follow from the newest round trip.
-                        identities.record_round_trip(leader, attempted_at.elapsed());
+                        identities.round_trips().record(leader, attempted_at.elapsed());
                         return;
                     }
                 }

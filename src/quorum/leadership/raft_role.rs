@@ -12,12 +12,13 @@ use std::time::Duration;
 use openraft::ServerState;
 use openraft::metrics::RaftServerMetrics;
 
+use crate::quorum::membership::signs::MemberEvent;
 use crate::ids::Voter;
 use crate::quorum::apply::leader_barrier::{Leadership, RaftRole};
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::membership::voter_change_log_lines;
 use crate::quorum::openraft_types::{TypeConfig, Vote, kafka_node_id};
-use crate::quorum::peers::identity_check::PeerIdentities;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 
 /// A sync that has been running for this long keeps openraft from reporting a new vote.
 const BLOCKING_SYNC_TIME: Duration = Duration::from_millis(500);
@@ -62,7 +63,7 @@ impl RoleReporter {
         self.log_voter_changes();
         let newest = raft.membership_config.membership();
         let committed = raft.committed_membership_config.membership();
-        self.identities.former_addresses().note_memberships(newest, committed);
+        self.identities.addresses().former.note_memberships(newest, committed);
         self.identities.set_membership(newest);
         if self.log.writer().sync_times().running_time() > BLOCKING_SYNC_TIME {
             self.unsynced_vote =
@@ -79,7 +80,7 @@ impl RoleReporter {
         });
         let silence_max = self.silence_max;
         let leader = elected_leader
-            .filter(|id| *id == raft.id || self.identities.has_leader_contact(silence_max));
+            .filter(|id| *id == raft.id || self.identities.membership().has_leader_contact(silence_max));
         let lost_leader = elected_leader.filter(|_| leader.is_none());
         if let Some(leader) = lost_leader.filter(|_| !self.is_leader_lost) {
             tracing::warn!(
@@ -89,23 +90,22 @@ impl RoleReporter {
         }
         self.is_leader_lost = lost_leader.is_some();
         self.leadership.on_role_change(RaftRole { term: vote.leader_id.term, leader, is_removed });
-        let directory_id = self.identities.local_key().directory_id;
-        self.identities.edit_signs(|signs| {
-            signs.leader = leader;
-            signs.has_been_voter |= leader == Some(raft.id);
-            signs.is_committed_voter = committed.voter_ids().any(|id| id == raft.id)
-                && committed.get_node(&raft.id).is_some_and(|it| it.directory_id == directory_id);
-        });
-        let may_campaign = self.identities.can_campaign();
+        // The machine must not see this node lead before it knows that it has served as a voter.
+        if leader == Some(raft.id) {
+            self.identities.note(MemberEvent::ServedAsVoter);
+        }
+        self.identities.set_committed_membership(committed);
+        self.identities.note(MemberEvent::Leader(leader));
+        let is_excluded = self.identities.membership().local().is_excluded();
         if is_removed && !self.is_exclusion_logged {
             tracing::warn!("this node was removed from the quorum");
-        } else if !may_campaign && !self.is_exclusion_logged {
+        } else if is_excluded && !self.is_exclusion_logged {
             tracing::error!(
                 "the directory id differs from the one in the voter set: this node cannot vote or \
                  lead until the leader adds it again"
             );
         }
-        self.is_exclusion_logged = !may_campaign;
+        self.is_exclusion_logged = is_excluded;
     }
 
     fn log_voter_changes(&mut self) {

@@ -30,7 +30,7 @@ use crate::quorum::openraft_types::{Member, Membership, TypeConfig, raft_node_id
 use crate::quorum::peers::configured_addresses::local_member;
 use crate::quorum::peers::connect;
 use crate::quorum::peers::hello;
-use crate::quorum::peers::identity_check::PeerIdentities;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::quorum::peers::link_progress::PeerLinks;
 use crate::quorum::peers::peer_connection::PeerConnection;
 use crate::refusal::{self, Refusal};
@@ -169,7 +169,7 @@ impl VoterManager {
     ) -> Result<()> {
         let identity = ReplicaKey { node_id: id, directory_id: member.directory_id };
         ensure!(
-            !self.identities.is_directory_excluded(identity),
+            !self.identities.excluded_directories().contains(identity),
             "it runs on the directory that yakt recover excluded, whose log is not that of this \
              quorum. Move that directory away, and start the node with an empty one"
         );
@@ -196,7 +196,7 @@ impl VoterManager {
         loop {
             let is_signal = time::timeout(CHECK_INTERVAL, signs.changed()).await.is_ok();
             if self.changes.can_change_membership()
-                && !(is_signal && self.identities.other_members().is_empty())
+                && !(is_signal && self.identities.membership().other_members().is_empty())
                 && let Err(error) = self.repair_membership(&mut logged_nodes).await
             {
                 tracing::warn!("cannot repair the voter set yet: {error:#}");

@@ -19,7 +19,7 @@ use crate::locks::lock;
 use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::PeerStatus;
 use crate::quorum::peers::connect;
-use crate::quorum::peers::identity_check::PeerIdentities;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 
 /// A voter that does not answer within this time is not reachable. It allows a connection, TLS and a request at a
 /// round trip of 300 ms, and is shorter than the wait for brokers (`node/wait_for_broker_shutdown.rs`).
@@ -52,7 +52,7 @@ impl QuorumShutdown {
         // Before the others are asked: if two nodes ask each other at once, at least one of them learns about
         // the other.
         self.0.is_local_stopping.store(true, Ordering::SeqCst);
-        let other_voters = identities.other_voters();
+        let other_voters = identities.membership().other_voters();
         let requests = other_voters.iter().map(|id| async {
             match timeout(RESPONSE_TIMEOUT, announce_shutdown(identities, *id)).await {
                 Ok(Ok(true)) => VoterShutdownState::Stopping,

@@ -19,6 +19,7 @@ use super::machine::{
 };
 use super::observers::{self, FetchedDataSink};
 use super::{join, known_servers, quorum_bootstrap, reused_directory_id};
+use crate::quorum::membership::signs::MemberEvent;
 use crate::environment::spawn_blocking;
 use crate::files::{read_small_text, write_durably};
 use crate::format::nearby::NearbyLog;
@@ -30,7 +31,7 @@ use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::{Member, TypeConfig, kafka_node_id};
 use crate::quorum::peers::configured_addresses::local_member;
 use crate::quorum::peers::connect::contact_after;
-use crate::quorum::peers::identity_check::PeerIdentities;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::quorum::publisher::Publisher;
 use crate::settings::Settings;
 use crate::time_and_random::Clock;
@@ -73,11 +74,11 @@ impl MembershipDriver {
         let path = settings.metadata_log_dir.join(SIGHTING_FILE);
         if path.exists() {
             let id = read_small_text(&path).ok().and_then(|text| text.trim().parse().ok());
-            self.identities.note_log_at(id.unwrap_or(local_id));
+            self.identities.note(MemberEvent::LogSeenAt(id.unwrap_or(local_id)));
         }
-        self.identities.edit_signs(|signs| {
-            signs.initial_voter_count = setup.initial_voter_count;
-            signs.has_nearby_log = setup.nearby_log.is_some();
+        self.identities.note(MemberEvent::Started {
+            initial_voter_count: setup.initial_voter_count,
+            has_nearby_log: setup.nearby_log.is_some(),
         });
         self.run(MembershipMachine::new(setup, Instant::now()))
     }
@@ -93,7 +94,7 @@ impl MembershipDriver {
             }
             self.start_condition.send_replace(machine.start_condition(&facts, now));
             self.publish_observation(&machine, &facts);
-            let is_calm = facts.is_voter && facts.has_leader;
+            let is_calm = facts.status.votes() && facts.has_leader;
             tokio::select! {
                 biased;
                 Some((task, outcome)) = running.next() => {
@@ -114,19 +115,17 @@ impl MembershipDriver {
         let local_id = identities.local_key().node_id;
         // openraft does not send a node the entry that removes it.
         let silence_max = Duration::from_millis(self.settings.raft_election_max_ms);
-        let has_moved = identities.member(local_id).is_some_and(|entry| {
+        let has_moved = identities.membership().member(local_id).is_some_and(|entry| {
             local_member(&self.settings, Some(&entry))
                 .is_some_and(|own| own.endpoints != entry.endpoints)
         });
-        let is_member = identities.is_listed_in_membership();
         MemberFacts {
             signs: identities.signs(),
             has_log: !self.log.is_empty(),
-            is_member,
-            is_voter: is_member && identities.voters().contains(&local_id),
+            status: identities.membership().local().status(),
             leads: self.raft.is_leader(),
             has_leader: state.quorum.leader.is_some(),
-            has_outdated_entry: has_moved || !identities.has_leader_contact(silence_max),
+            has_outdated_entry: has_moved || !identities.membership().has_leader_contact(silence_max),
             knows_other_log: state.divergence.is_some(),
             is_migrated: state.is_transferred(),
         }
@@ -139,7 +138,7 @@ impl MembershipDriver {
         let mut observed = lock(self.identities.observation());
         observed.needs_vote = !machine.is_plain_observer();
         observed.do_members_agree = do_members_agree;
-        observed.is_no_member = !facts.is_member;
+        observed.is_no_member = !facts.status.is_member();
         observed.log_holder = facts.signs.log_holder.map(kafka_node_id);
         observed.nearby_log = machine.setup.nearby_log.clone().filter(|_| !facts.has_log);
         let survey = machine.survey.iter().filter(|_| machine.stage == Stage::Forming);
@@ -155,9 +154,9 @@ impl MembershipDriver {
 
     /// Whether a node with another log is a member, or answers in the place of one.
     fn has_diverged_member(&self) -> bool {
-        self.identities.other_members().into_iter().any(|id| {
+        self.identities.membership().other_members().into_iter().any(|id| {
             let divergence = self.identities.divergence();
-            let directory = self.identities.member_directory(id).unwrap_or_default();
+            let directory = self.identities.membership().member_directory(id).unwrap_or_default();
             // A node on another host may only have the id of a member that is down.
             let contact =
                 lock(self.identities.observation()).contacts.get(&kafka_node_id(id)).copied();
@@ -219,7 +218,7 @@ impl MembershipDriver {
         let voters = if stage == Stage::Forming { &self.initial_members } else { &no_voters };
         // Members compare their logs anyway. But without a leader, all may have moved to each other's addresses.
         let has_leader = self.publisher.current_state().quorum.leader.is_some();
-        let mut asked_members = if has_leader { identities.members() } else { Vec::new() };
+        let mut asked_members = if has_leader { identities.membership().members() } else { Vec::new() };
         let own = own_address.filter(|_| has_leader);
         asked_members.extend(own.map(|it| Member::from_address(&it.ip().to_string(), it.port())));
         asked_members.extend(voters.values().filter(|_| voters.len() > 1).cloned());

@@ -18,7 +18,7 @@ use crate::quorum::openraft_types::Member;
 use crate::quorum::peers::configured_addresses::local_member;
 use crate::quorum::peers::connect::contact_after;
 use crate::quorum::peers::hello::{RESPONSE_TIMEOUT, identify_peer};
-use crate::quorum::peers::identity_check::PeerIdentities;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::quorum::peers::peer_connection::PeerConnection;
 use crate::settings::Settings;
 use crate::settings::listeners::join;
@@ -80,7 +80,7 @@ pub(super) fn connect_to_servers(
     let name_of = |it: &Member| security.endpoint(&it.endpoints).map(|it| join(&it.host, it.port));
     let skipped = || skipped.iter().flat_map(|member| &member.endpoints);
     let mut names: BTreeSet<_> = skipped().map(|it| join(&it.host, it.port)).collect();
-    servers.retain(|server| !identities.former_addresses().contains(server));
+    servers.retain(|server| !identities.addresses().former.contains(server));
     servers.retain(|server| name_of(server).is_ok_and(|name| names.insert(name)));
     let addresses_of = |it: &Endpoint| match it.host.parse() {
         Ok(address) => vec![SocketAddr::new(address, it.port)],
@@ -124,8 +124,12 @@ async fn connect_at(
     let hello = hello.with_context(|| reply.error_reason(reply.identity.node_id))?;
     ensure!(reply.identity != identities.local_key(), OwnAddress(address));
     // While the quorum works, a node that only has a member's id must not get that member's requests.
-    if identities.matches_membership(reply.identity) || identities.signs().leader.is_none() {
-        identities.add_address(reply.identity.node_id, server);
+    let membership = identities.membership();
+    let may_be_member =
+        membership.accepts_directory(reply.identity) || identities.signs().leader.is_none();
+    // Only the addresses of members are stored, which limits their number.
+    if may_be_member && membership.member(reply.identity.node_id).is_some() {
+        identities.addresses().add(reply.identity.node_id, server);
     }
     connection.time_limit = usual_limit;
     Ok(KnownServer { connection, key: reply.identity, has_log: !hello.is_empty })

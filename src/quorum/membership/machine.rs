@@ -22,22 +22,25 @@ use tokio::time::Instant;
 use super::bootstrap_check::{
     HelloResponses, WaitMessage, check_can_bootstrap, describe_existing_log,
 };
-use crate::quorum::peers::identity_check::QuorumSigns;
+use super::signs::QuorumSigns;
+use crate::ids::VotingStatus;
 
-/// The first pause before a task is repeated, and the longest. It doubles while the stage stays the same.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
+/// The pause before a task is repeated. It doubles while the stage stays the same.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The pause between two comparisons of a node that has a leader.
 const COMPARISON_PAUSE: Duration = Duration::from_secs(3);
 /// A node that has waited this long for a leader is as ready as it can be until further nodes start.
 const START_WAIT: Duration = Duration::from_secs(4);
-/// The same for an empty node while a server is silent or has no address. That server may have the log, behind slow DNS.
+/// An empty node waits longer while a server is silent or has no address, because that server may
+/// have the log, behind slow DNS.
 const UNINFORMED_START_WAIT: Duration = Duration::from_secs(30);
 /// A node that must not send its password to former voters compares logs only for this time after its start.
 const START_COMPARISON_TIME: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// It is no initial voter, and has not received a log yet.
+    /// It is not an initial voter, and has not received a log yet.
     Empty,
     /// It is an initial voter, and may begin a log.
     Forming,
@@ -60,7 +63,7 @@ pub(super) enum MemberTask {
     /// Ends the process: this node is the only voter, and its log is in another directory.
     ExitBesideLog,
     RenewDirectoryId,
-    /// Stores that this node has a log of the cluster.
+    /// Stores on the disk that the node with this id has a log of the cluster.
     StoreSighting(u64),
     AskToJoin,
     /// Fetches the log for as long as the leader gives it.
@@ -125,9 +128,8 @@ pub(super) struct MemberFacts {
     pub(super) signs: QuorumSigns,
     /// It has stored an entry or a vote.
     pub(super) has_log: bool,
-    /// Its newest membership has it, and no leader has said otherwise.
-    pub(super) is_member: bool,
-    pub(super) is_voter: bool,
+    /// Its status in its newest membership, unless a leader has said that it was removed.
+    pub(super) status: VotingStatus,
     pub(super) leads: bool,
     pub(super) has_leader: bool,
     /// Its membership has an old address, or the leader no longer calls it.
@@ -135,6 +137,14 @@ pub(super) struct MemberFacts {
     pub(super) knows_other_log: bool,
     /// Apache's controllers have taken over. They may have the known addresses, and would log an error for each request.
     pub(super) is_migrated: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TaskState {
+    Running,
+    PausedUntil(Instant),
+    /// The task is needed only once.
+    Finished,
 }
 
 pub(super) struct MembershipMachine {
@@ -147,8 +157,8 @@ pub(super) struct MembershipMachine {
     has_asked_to_join: bool,
     /// It takes the place of a voter, by its setup or by the call of a leader.
     is_expected: bool,
-    /// When each task may run again; `None` while it runs.
-    due_at: BTreeMap<MemberTask, Option<Instant>>,
+    /// A task without an entry may begin at once.
+    tasks: BTreeMap<MemberTask, TaskState>,
     pause: Duration,
     has_leader: bool,
     started_at: Instant,
@@ -163,8 +173,8 @@ impl MembershipMachine {
             may_begin: false,
             has_asked_to_join: false,
             is_expected: setup.is_expected,
-            due_at: BTreeMap::new(),
-            pause: PAUSES.0,
+            tasks: BTreeMap::new(),
+            pause: PAUSE_MIN,
             has_leader: false,
             started_at: now,
             leader_seen_at: now,
@@ -175,65 +185,115 @@ impl MembershipMachine {
     /// The tasks that begin now.
     pub(super) fn step(&mut self, facts: &MemberFacts, now: Instant) -> Vec<MemberTask> {
         self.is_expected |= facts.signs.is_called_as_member;
-        let stage = self.stage_for(facts);
-        if (stage, facts.has_leader) != (self.stage, self.has_leader) {
-            (self.stage, self.has_leader, self.pause) = (stage, facts.has_leader, PAUSES.0);
-            self.due_at.retain(|_, due_at| due_at.is_none());
-        }
         if facts.has_leader {
             self.leader_seen_at = now;
         }
+
+        // A task that has failed may succeed in another stage or with a leader, so all pauses end.
+        let stage = self.stage_for(facts);
+        if stage != self.stage || facts.has_leader != self.has_leader {
+            self.stage = stage;
+            self.has_leader = facts.has_leader;
+            self.pause = PAUSE_MIN;
+            self.tasks.retain(|_, state| !matches!(state, TaskState::PausedUntil(_)));
+        }
+
         let mut tasks = self.needed_tasks(facts, now);
-        tasks.retain(|task| self.due_at.get(task).is_none_or(|it| it.is_some_and(|it| it <= now)));
-        self.due_at.extend(tasks.iter().map(|task| (*task, None)));
+        tasks.retain(|task| match self.tasks.get(task) {
+            None => true,
+            Some(TaskState::PausedUntil(time)) => *time <= now,
+            Some(TaskState::Running | TaskState::Finished) => false,
+        });
+        self.tasks.extend(tasks.iter().map(|task| (*task, TaskState::Running)));
+
+        let knows_log = facts.has_log || facts.signs.log_holder.is_some();
+        debug_assert!(!(knows_log && tasks.contains(&MemberTask::BeginLog)), "rule 1");
+        debug_assert!(
+            !(facts.signs.has_been_voter && tasks.contains(&MemberTask::AskToJoin)),
+            "rule 4"
+        );
         tasks
     }
 
+    /// The first stage whose condition holds.
     fn stage_for(&self, facts: &MemberFacts) -> Stage {
-        let logs = self.survey.as_ref().map_or(&[][..], |survey| &survey.are_logs_diverged);
-        let is_new = !facts.has_log && facts.signs.log_holder.is_none();
-        match facts {
-            MemberFacts { is_voter: true, .. } => Stage::Voter,
-            MemberFacts { is_member: true, .. } => Stage::Joining,
-            _ if is_new && self.setup.initial_voter_count > 0 => Stage::Forming,
-            _ if facts.signs.has_been_voter => Stage::Removed,
-            _ if !facts.has_leader && !logs.is_empty() && !logs.contains(&false) => Stage::Diverged,
-            _ if self.is_expected => Stage::Joining,
-            MemberFacts { has_log: true, .. } => Stage::Observer,
-            _ => Stage::Empty,
+        let knows_no_log = !facts.has_log && facts.signs.log_holder.is_none();
+        let is_initial_voter = self.setup.initial_voter_count > 0;
+        let sees_only_other_logs = self.survey.as_ref().is_some_and(|survey| {
+            !survey.are_logs_diverged.is_empty() && !survey.are_logs_diverged.contains(&false)
+        });
+
+        if facts.status.votes() {
+            Stage::Voter
+        } else if facts.status == VotingStatus::Learner {
+            Stage::Joining
+        } else if is_initial_voter && knows_no_log {
+            Stage::Forming
+        } else if facts.signs.has_been_voter {
+            // An operator has removed it. If it joined again, it would undo that removal.
+            Stage::Removed
+        } else if sees_only_other_logs && !facts.has_leader {
+            Stage::Diverged
+        } else if self.is_expected {
+            Stage::Joining
+        } else if facts.has_log {
+            Stage::Observer
+        } else {
+            Stage::Empty
         }
     }
 
+    /// The tasks that should run, including those that are running or paused.
     fn needed_tasks(&self, facts: &MemberFacts, now: Instant) -> Vec<MemberTask> {
+        let mut tasks = if facts.signs.needs_new_directory_id(facts.has_log) {
+            // The start writes `meta.properties` too, and has done so when the node listens.
+            Vec::from_iter(facts.signs.is_listening.then_some(MemberTask::RenewDirectoryId))
+        } else if facts.leads {
+            // A leader corrects its own entry (`repairs.rs`).
+            Vec::new()
+        } else if facts.status.is_member() {
+            // Without calls of a leader, this node may have moved or may have been removed.
+            let is_in_contact = facts.has_leader && !facts.has_outdated_entry;
+            Vec::from_iter((!is_in_contact).then_some(MemberTask::ReportAddress))
+        } else {
+            self.tasks_of_non_member(facts)
+        };
+
+        // An empty node must remember the log across a restart, or it could begin a second one.
+        if let Some(log_holder) = facts.signs.log_holder.filter(|_| !facts.has_log) {
+            tasks.push(MemberTask::StoreSighting(log_holder));
+        }
+        if self.may_compare_logs(facts, now) {
+            tasks.push(MemberTask::CompareLogs);
+        }
+        tasks
+    }
+
+    fn tasks_of_non_member(&self, facts: &MemberFacts) -> Vec<MemberTask> {
         use MemberTask::*;
-        let needs_new_id = facts.signs.needs_new_directory_id(facts.has_log);
         let mut tasks = match self.stage {
-            // The start writes `meta.properties` too, before the node listens.
-            _ if needs_new_id => {
-                Vec::from_iter(facts.signs.is_listening.then_some(RenewDirectoryId))
-            }
-            _ if facts.leads => vec![],
-            _ if facts.is_member && facts.has_leader && !facts.has_outdated_entry => vec![],
-            _ if facts.is_member => vec![ReportAddress],
             Stage::Forming if self.may_begin && facts.signs.has_nearby_log => vec![ExitBesideLog],
             Stage::Forming if self.may_begin => vec![BeginLog],
             Stage::Joining => vec![AskToJoin],
+            // It observes only if its first request has not made it a member.
             Stage::Empty | Stage::Observer if self.setup.joins_automatically => {
                 if self.has_asked_to_join { vec![AskToJoin, Observe] } else { vec![AskToJoin] }
             }
             Stage::Empty | Stage::Observer | Stage::Removed => vec![Observe],
             Stage::Forming | Stage::Voter | Stage::Diverged => vec![],
         };
-        // Tools turn to an observer as soon as the leader lists it.
+        // Tools connect to an observer as soon as the leader lists it.
         tasks.retain(|task| *task != Observe || facts.signs.is_listening);
-        tasks.extend(facts.signs.log_holder.filter(|_| !facts.has_log).map(StoreSighting));
-        // The configuration of a running node still has the addresses of removed voters, which can have new owners.
-        let is_settled = facts.has_leader && now - self.started_at > START_COMPARISON_TIME;
-        let may_compare = !(self.setup.sends_secret && is_settled) || facts.knows_other_log;
-        if may_compare && !facts.is_migrated {
-            tasks.push(CompareLogs);
-        }
         tasks
+    }
+
+    /// The configuration of a running node still has the addresses of removed voters, which can
+    /// have new owners. So a node whose login reveals a secret stops asking them once it has
+    /// started and has a leader, unless it must learn when a known second log is gone.
+    fn may_compare_logs(&self, facts: &MemberFacts, now: Instant) -> bool {
+        let is_settled = facts.has_leader && now - self.started_at > START_COMPARISON_TIME;
+        let protects_secret = self.setup.sends_secret && is_settled && !facts.knows_other_log;
+        !protects_secret && !facts.is_migrated
     }
 
     /// Notes the end of a task. Returns what the node waits for, for its log.
@@ -244,46 +304,69 @@ impl MembershipMachine {
         facts: &MemberFacts,
         now: Instant,
     ) -> Option<WaitMessage> {
-        let pause = match task {
-            MemberTask::StoreSighting(_) => return None,
-            _ if self.stage == Stage::Forming => PAUSES.0,
-            MemberTask::CompareLogs if self.has_leader && self.pause == PAUSES.1 => {
-                COMPARISON_PAUSE
-            }
-            _ => self.pause,
-        };
-        self.pause = (self.pause * 2).min(PAUSES.1);
-        self.due_at.insert(task, Some(now + pause));
+        debug_assert_eq!(self.tasks.get(&task), Some(&TaskState::Running), "{task:?}");
+        if matches!(task, MemberTask::StoreSighting(_)) {
+            self.tasks.insert(task, TaskState::Finished);
+            return None;
+        }
+        self.pause_task(task, now);
         self.has_asked_to_join |= task == MemberTask::AskToJoin;
-        let initial_count = self.setup.initial_voter_count;
-        let (prefix, reason) = match outcome {
-            TaskOutcome::Compared(survey) => {
-                let decision = self.check_may_begin(&survey, now);
-                (self.may_begin, self.survey) = (decision == Ok(true), Some(survey));
-                let reason = decision.err().filter(|_| self.stage == Stage::Forming)?;
-                ("waiting to create the quorum", reason)
-            }
-            _ if facts.is_member || self.stage == Stage::Removed => return None,
+
+        let waits_to_be_added = !facts.status.is_member() && self.stage != Stage::Removed;
+        let (situation, reason) = match outcome {
+            TaskOutcome::Compared(survey) => (NOT_FORMED, self.note_survey(survey, now)?),
             TaskOutcome::Done => return None,
-            TaskOutcome::Failed(mut reason) if task == MemberTask::AskToJoin => {
-                if let Some(id) = facts.signs.log_holder.filter(|_| initial_count > 0) {
-                    let advice = describe_existing_log(id, initial_count);
-                    reason.text = format!("{advice}. The servers answer: {}", reason.text);
-                }
-                ("this node has not joined the quorum yet", reason)
+            _ if !waits_to_be_added => return None,
+            TaskOutcome::Failed(reason) if task == MemberTask::AskToJoin => {
+                (NOT_JOINED, self.explain_failed_join(reason, facts))
             }
+            // The member with this node's id is its lost directory, whose place it takes.
             TaskOutcome::IdInUse if self.setup.joins_automatically => {
                 self.is_expected = true;
                 return None;
             }
-            _ if self.setup.joins_automatically => return None,
             TaskOutcome::IdInUse => (NO_MEMBER, "another node has its node.id".to_owned().into()),
+            // Its requests to join report the same failure.
+            TaskOutcome::Failed(_) if self.setup.joins_automatically => return None,
             TaskOutcome::Failed(reason) => (NO_MEMBER, reason),
         };
+
         // A script that starts one node after another would wait for this one without a limit.
         let holds_back_start_line = facts.signs.log_holder.is_some() && !facts.has_log;
         let advice = if holds_back_start_line { START_THE_OTHERS } else { "" };
-        Some(WaitMessage { text: format!("{prefix}: {}{advice}", reason.text), ..reason })
+        Some(WaitMessage { text: format!("{situation}: {}{advice}", reason.text), ..reason })
+    }
+
+    fn pause_task(&mut self, task: MemberTask, now: Instant) {
+        let is_stable = self.has_leader && self.pause == PAUSE_MAX;
+        let pause = if self.stage == Stage::Forming {
+            // A new quorum should begin as soon as its last voter has started.
+            PAUSE_MIN
+        } else if task == MemberTask::CompareLogs && is_stable {
+            COMPARISON_PAUSE
+        } else {
+            self.pause
+        };
+        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        self.tasks.insert(task, TaskState::PausedUntil(now + pause));
+    }
+
+    /// Returns why a forming quorum cannot begin its log.
+    fn note_survey(&mut self, survey: ServerSurvey, now: Instant) -> Option<WaitMessage> {
+        let decision = self.check_may_begin(&survey, now);
+        self.may_begin = decision == Ok(true);
+        self.survey = Some(survey);
+        decision.err().filter(|_| self.stage == Stage::Forming)
+    }
+
+    /// The operator of an initial voter expects a new quorum, and must learn that one exists.
+    fn explain_failed_join(&self, mut reason: WaitMessage, facts: &MemberFacts) -> WaitMessage {
+        let initial_count = self.setup.initial_voter_count;
+        if let Some(log_holder) = facts.signs.log_holder.filter(|_| initial_count > 0) {
+            let advice = describe_existing_log(log_holder, initial_count);
+            reason.text = format!("{advice}. The servers answer: {}", reason.text);
+        }
+        reason
     }
 
     /// Whether this node is the one that begins the log. The error says why none may.
@@ -308,28 +391,43 @@ impl MembershipMachine {
         self.stage == Stage::Observer && !self.setup.joins_automatically
     }
 
+    /// What this node still needs before it logs `Kafka Server started`, for which scripts wait.
     pub(super) fn start_condition(&self, facts: &MemberFacts, now: Instant) -> StartCondition {
-        let has_waited = self.survey.as_ref().is_some_and(|survey| {
-            let is_uninformed = survey.has_silent_server && !facts.has_log;
-            now - self.leader_seen_at
-                >= if is_uninformed { UNINFORMED_START_WAIT } else { START_WAIT }
-        });
-        match self.stage {
-            // The next voter may lose its disk as soon as this node is ready.
-            Stage::Joining => StartCondition::Vote,
-            Stage::Voter if self.is_expected => StartCondition::Vote,
-            Stage::Empty if facts.signs.log_holder.is_some() => StartCondition::Vote,
-            _ if has_waited => StartCondition::Nothing,
-            Stage::Observer | Stage::Removed
-                if !self.setup.joins_automatically || now - self.started_at >= START_WAIT =>
-            {
-                StartCondition::CatchUp
-            }
-            _ => StartCondition::Vote,
+        // A script that replaces disks in turn erases the next voter when it sees that line. This
+        // node must have its committed vote by then, or the quorum could lose its majority.
+        let may_replace_voter = match self.stage {
+            Stage::Joining => true,
+            Stage::Voter => self.is_expected,
+            Stage::Empty => facts.signs.log_holder.is_some(),
+            _ => false,
+        };
+        if may_replace_voter {
+            return StartCondition::Vote;
         }
+
+        // A script that starts the nodes in turn must go on, or there will never be a leader.
+        if self.has_waited_for_leader(facts, now) {
+            return StartCondition::Nothing;
+        }
+
+        let observes = matches!(self.stage, Stage::Observer | Stage::Removed);
+        let may_join_soon = self.setup.joins_automatically && now - self.started_at < START_WAIT;
+        if observes && !may_join_soon { StartCondition::CatchUp } else { StartCondition::Vote }
+    }
+
+    fn has_waited_for_leader(&self, facts: &MemberFacts, now: Instant) -> bool {
+        let Some(survey) = &self.survey else { return false };
+        let is_uninformed = survey.has_silent_server && !facts.has_log;
+        let wait = if is_uninformed { UNINFORMED_START_WAIT } else { START_WAIT };
+        now - self.leader_seen_at >= wait
     }
 }
 
+const NOT_FORMED: &str = "waiting to create the quorum";
+const NOT_JOINED: &str = "this node has not joined the quorum yet";
 const NO_MEMBER: &str = "this node is not a member of a quorum yet. Add it with yakt add-controller. It cannot copy the log before that";
 const START_THE_OTHERS: &str = ". This node logs its start line only after it has reached a leader. If the other controllers are \
     stopped, start them without waiting for that line";
+
+#[cfg(test)]
+mod tests;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use bytes::BufMut;
 use futures::future::BoxFuture;
-use futures::stream::{BoxStream, StreamExt};
+use futures::stream::StreamExt;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 use openraft::storage::RaftLogReader;
@@ -20,22 +20,20 @@ use tokio::time::{Instant, timeout};
 use super::bootstrap_check::WaitMessage;
 use super::known_servers::{KnownServer, configured_servers, connect_to_servers};
 use super::machine::TaskOutcome;
+use super::observer_sessions::{ObserverAdmission, ObserverSessions};
 use crate::ids::{Millis, Offset, ReplicaState};
 use crate::locks::lock;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::encoding::byte_reader::ByteReader;
-use crate::quorum::encoding::peer_messages::{self, PeerStatus, ReplicaKey, SnapshotStep};
+use crate::quorum::encoding::peer_messages::{self, PeerStatus, ReplicaKey};
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::{TypeConfig, Vote, kafka_node_id, log_id};
-use crate::quorum::peers::identity_check::PeerIdentities;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::quorum::publisher::Publisher;
 use crate::settings::Settings;
 
 /// Longest wait for a new entry.
 const FETCH_WAIT: Duration = Duration::from_millis(250);
-/// An observer is listed for this long after its last request (`LeaderState`, 4.3.1).
-const SESSION_TIMEOUT: Duration = Duration::from_secs(300);
-const OBSERVERS_MAX: usize = 100;
 /// Most entries in one response. The log also limits their size.
 const ENTRIES_MAX: u64 = 1_024;
 
@@ -51,16 +49,7 @@ pub(crate) struct ObserverFeed {
     pub(crate) identities: PeerIdentities,
     pub(crate) log: RaftLog,
     pub(crate) publisher: Publisher,
-    pub(crate) sessions: Arc<Mutex<BTreeMap<ReplicaKey, ObserverSession>>>,
-}
-
-pub(crate) struct ObserverSession {
-    next_index: u64,
-    fetched_at: Instant,
-    /// The committed entries at that time.
-    committed_count: u64,
-    caught_up_at: Option<Instant>,
-    snapshot_steps: Option<BoxStream<'static, Result<SnapshotStep>>>,
+    pub(crate) sessions: Arc<Mutex<ObserverSessions>>,
 }
 
 impl ObserverFeed {
@@ -68,16 +57,14 @@ impl ObserverFeed {
     pub(crate) fn admit(&self, observer: ReplicaKey) -> Result<Vote, PeerStatus> {
         let (state, id) = (self.publisher.current_state(), observer.node_id);
         let vote = self.raft.server_metrics().borrow_watched().vote;
-        if !state.quorum.active || !vote.committed {
-            Err(PeerStatus::Refused)
-        } else if self.identities.member(id).is_some()
-            || id == vote.leader_id.voted_for
-            || state.image.broker(kafka_node_id(id)).is_some()
-        {
-            Err(PeerStatus::UnknownSender)
-        } else {
-            Ok(vote)
-        }
+        let admission = ObserverAdmission {
+            observer_id: id,
+            is_active_leader: state.quorum.active,
+            vote,
+            is_id_of_member: self.identities.membership().member(id).is_some(),
+            is_id_of_broker: state.image.broker(kafka_node_id(id)).is_some(),
+        };
+        admission.decide()
     }
 
     /// The body of the response.
@@ -88,8 +75,13 @@ impl ObserverFeed {
         request: &mut ByteReader,
     ) -> Result<Vec<u8>> {
         let (next_index, continues_snapshot) = (request.read_u64()?, request.read_bool()?);
-        let mut steps = self.note_request(observer, next_index)?.filter(|_| continues_snapshot);
-        if steps.is_none() && next_index < self.log.last_purged_id().next_index() {
+        let (committed_count, now) = (committed_count(&self.raft), Instant::now());
+        let begun_snapshot =
+            lock(&self.sessions).note_request(observer, next_index, committed_count, now)?;
+
+        let mut steps = begun_snapshot.filter(|_| continues_snapshot);
+        let are_entries_deleted = next_index < self.log.last_purged_id().next_index();
+        if steps.is_none() && are_entries_deleted {
             let snapshot = self.raft.get_snapshot().await?.context("there is no snapshot")?;
             steps = Some(snapshot.snapshot.transfer_steps(vote, snapshot.meta)?.boxed());
         }
@@ -97,9 +89,7 @@ impl ObserverFeed {
         if let Some(mut steps) = steps {
             let step = steps.next().await.context("the snapshot has ended")??;
             peer_messages::write_snapshot_request(&mut out, &step);
-            if let Some(session) = lock(&self.sessions).get_mut(&observer) {
-                session.snapshot_steps = Some(steps);
-            }
+            lock(&self.sessions).keep_snapshot(observer, steps);
         } else {
             let entries = self.next_entries(vote, next_index).await?;
             peer_messages::write_append_request(&mut out, &entries);
@@ -107,35 +97,7 @@ impl ObserverFeed {
         Ok(out)
     }
 
-    /// Returns the rest of the snapshot that the observer has begun.
-    fn note_request(
-        &self,
-        observer: ReplicaKey,
-        next_index: u64,
-    ) -> Result<Option<BoxStream<'static, Result<SnapshotStep>>>> {
-        let (committed_count, fetched_at) = (committed_count(&self.raft), Instant::now());
-        let mut sessions = lock(&self.sessions);
-        let last = sessions.remove(&observer);
-        ensure!(sessions.len() < OBSERVERS_MAX, "there are {OBSERVERS_MAX} observers already");
-        let caught_up_at = match &last {
-            _ if next_index >= committed_count => Some(fetched_at),
-            Some(last) if next_index >= last.committed_count => Some(last.fetched_at),
-            _ => last.as_ref().and_then(|last| last.caught_up_at),
-        };
-        let snapshot_steps = None;
-        sessions.insert(
-            observer,
-            ObserverSession {
-                next_index,
-                fetched_at,
-                committed_count,
-                caught_up_at,
-                snapshot_steps,
-            },
-        );
-        Ok(last.and_then(|last| last.snapshot_steps))
-    }
-
+    /// The committed entries from this index on. It waits a moment if there are none yet.
     async fn next_entries(
         &self,
         vote: Vote,
@@ -157,9 +119,7 @@ impl ObserverFeed {
     /// Ends the sessions that are over, and returns whether any remains.
     pub(crate) fn has_sessions(&self) -> bool {
         let mut sessions = lock(&self.sessions);
-        sessions.retain(|key, it| {
-            it.fetched_at.elapsed() < SESSION_TIMEOUT && self.admit(*key).is_ok()
-        });
+        sessions.expire(Instant::now(), |observer| self.admit(observer).is_ok());
         !sessions.is_empty()
     }
 
@@ -171,14 +131,7 @@ impl ObserverFeed {
     ) -> Vec<ReplicaState> {
         self.has_sessions();
         let time = |instant: Instant| now - instant.elapsed().as_millis() as Millis;
-        let row = |(key, session): (&ReplicaKey, &ObserverSession)| ReplicaState {
-            id: kafka_node_id(key.node_id),
-            directory_id: key.directory_id,
-            end_offset: session.next_index.checked_sub(1).map_or(0, &end_offset_at),
-            last_fetch_ms: time(session.fetched_at),
-            last_caught_up_ms: session.caught_up_at.map_or(-1, time),
-        };
-        lock(&self.sessions).iter().map(row).collect()
+        lock(&self.sessions).rows(time, end_offset_at)
     }
 }
 
@@ -194,7 +147,7 @@ pub(super) async fn observe(
     settings: &Settings,
     sink: &dyn FetchedDataSink,
 ) -> TaskOutcome {
-    let known_servers = [identities.members(), configured_servers(settings)].concat();
+    let known_servers = [identities.membership().members(), configured_servers(settings)].concat();
     let mut servers = connect_to_servers(identities, known_servers, &[]);
     let mut failures = BTreeMap::new();
     while let Some((name, server)) = servers.next().await {

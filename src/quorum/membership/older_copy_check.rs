@@ -6,8 +6,9 @@ use futures::future::join_all;
 use tokio::time::{self, Instant};
 
 use super::status_request::{has_majority_without_self, query_member};
+use crate::ids::VotingStatus;
 use crate::quorum::log::raft_log_storage::RaftLog;
-use crate::quorum::peers::identity_check::PeerIdentities;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 
 /// Nodes that start at the same time listen within this time. A node that is lost permanently delays this node's
 /// first vote by it, or by the time limit of the request if its host is silent.
@@ -29,7 +30,7 @@ pub(crate) fn begin_startup_check(
         identities.hard_states().require_check_before_entries();
     }
     identities.hard_states().set_check_pending(
-        has_state && identities.is_voter() && !identities.other_voters().is_empty(),
+        has_state && identities.membership().local().status() == VotingStatus::Voter && !identities.membership().other_voters().is_empty(),
     );
 }
 
@@ -47,7 +48,7 @@ pub(crate) async fn check_own_hard_state(identities: PeerIdentities, log: RaftLo
 /// Asks each member until it answers. No attempt begins after `retry_time`, but one that makes progress is completed.
 async fn query_members(identities: &PeerIdentities, log: &RaftLog, retry_time: Duration) {
     let deadline = Instant::now() + retry_time;
-    let requests = identities.other_members().into_iter().map(|id| async move {
+    let requests = identities.membership().other_members().into_iter().map(|id| async move {
         while query_member(identities, log, id, None).await.is_err() && Instant::now() < deadline {
             time::sleep(RETRY_DELAY).await;
         }

@@ -15,7 +15,7 @@ use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::comparison::comparison_report::{ComparisonReport, HashRequest, StateHash};
 use crate::quorum::comparison::state_hashes::StateAgreement;
 use crate::quorum::openraft_types::TypeConfig;
-use crate::quorum::peers::identity_check::PeerIdentities;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::quorum::publisher::Publisher;
 use crate::time_and_random::Clock;
 
@@ -46,7 +46,7 @@ pub(crate) fn on_peer_report(
     );
     // At once, because a node that has just started may be elected next.
     identities.update_clock();
-    let directory = identities.member_directory(node).unwrap_or_default();
+    let directory = identities.membership().member_directory(node).unwrap_or_default();
     let has_same_log = !identities.divergence().is_node_diverged(node, directory);
     let state = report.map(|report| report.state).filter(|_| has_same_log);
     identities.state_hashes().on_report(node, state, Instant::now());
@@ -103,7 +103,7 @@ pub(crate) async fn compare_states(
             identities.exchange_signal().notify_one();
         }
         let local_id = identities.local_key().node_id;
-        let agreement = hashes.compare(local_id, &identities.voters(), Instant::now());
+        let agreement = hashes.compare(local_id, &identities.membership().voters(), Instant::now());
         if agreement != last_agreement {
             report_agreement(&identities, &last_agreement, &agreement);
             identities.exchange_signal().notify_one();

@@ -26,7 +26,7 @@ use crate::quorum::encoding::peer_messages::PeerStatus;
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::{TypeConfig, kafka_node_id};
 use crate::quorum::peers::connect;
-use crate::quorum::peers::identity_check::PeerIdentities;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::quorum::peers::peer_connection::PeerConnection;
 
 /// How often a node sends the request. A round also waits this long for slow members, whose answers then count for the next one.
@@ -74,7 +74,7 @@ impl<'a> MemberExchanges<'a> {
 
     /// The present members other than this node.
     fn update_members(&mut self) -> BTreeSet<u64> {
-        let members: BTreeSet<u64> = self.identities.other_members().into_iter().collect();
+        let members: BTreeSet<u64> = self.identities.membership().other_members().into_iter().collect();
         if !self.members.is_subset(&members) {
             self.last_removal_at = Some(Instant::now());
         }
@@ -183,7 +183,7 @@ pub(crate) async fn negotiate_formats(
         }
         let may_rejoin = exchanges.last_removal_at.is_some_and(|it| it.elapsed() < REJOIN_TIME_MAX);
         log_format.set_common_format(if may_rejoin { OLDEST } else { common_format });
-        let voters = identities.other_voters();
+        let voters = identities.membership().other_voters();
         responders.retain(|id| voters.contains(id));
         let can_elect_a_successor = responders.len() > voters.len().div_ceil(2);
         if can_elect_a_successor

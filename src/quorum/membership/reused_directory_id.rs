@@ -10,12 +10,13 @@
 
 use anyhow::{Context, Result};
 
+use crate::quorum::membership::signs::MemberEvent;
 use crate::environment::spawn_blocking;
 use crate::format::lost_log_recovery::renew_directory_id;
 use crate::ids::Uuid;
 use crate::quorum::divergence::QuorumStanding;
 use crate::quorum::log::quorum_state::HardState;
-use crate::quorum::peers::identity_check::PeerIdentities;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, RandomSource};
 
@@ -32,11 +33,11 @@ pub(super) fn on_remembered_state(
     if *remembered_state == HardState::default() {
         return;
     }
-    identities.note_log_at(peer_id);
+    identities.note(MemberEvent::LogSeenAt(peer_id));
     let (directory_id, initial_voter_count) =
         (identities.local_key().directory_id, identities.signs().initial_voter_count);
     if needs_new_id(directory_id, peer_quorum.map(|it| &it.voters[..]), initial_voter_count) {
-        identities.edit_signs(|signs| signs.has_reused_directory_id = true);
+        identities.note(MemberEvent::DirectoryIdReused);
     }
 }
 

@@ -21,7 +21,8 @@ use crate::quorum::encoding::peer_messages::PeerStatus;
 use crate::quorum::openraft_types::{LogId, TypeConfig, Vote, log_id};
 use crate::quorum::peers::connect;
 use crate::quorum::peers::connect::CONNECT_TIMEOUT;
-use crate::quorum::peers::identity_check::{CLOCK_TERM_MAX, PeerIdentities};
+use crate::quorum::peers::identity_check::{CLOCK_TERM_MAX, is_plausible_term};
+use crate::quorum::peers::peer_identities::PeerIdentities;
 
 /// The start of 2026.
 const CLOCK_START_MS: Millis = 1_767_225_600_000;
@@ -79,7 +80,7 @@ pub(crate) async fn raise_term_above_epoch(
 ) -> Result<()> {
     let term = u64::try_from(epoch).context("a negative epoch")?;
     let is_higher = term > current_term
-        && PeerIdentities::is_plausible_term(&Vote::new(term, UNUSED_NODE_ID), current_term);
+        && is_plausible_term(&Vote::new(term, UNUSED_NODE_ID), current_term);
     if is_higher && (!is_leader || raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok()) {
         tracing::warn!(
             "brokers have seen epoch {epoch} from other controllers: raising this quorum's epoch above it"
@@ -92,7 +93,7 @@ pub(crate) async fn raise_term_above_epoch(
 /// Raises the term of a node of the first release in steps until it accepts this one. These terms have no
 /// leader.
 pub(crate) async fn raise_peer_term(identities: &PeerIdentities, id: u64, term: u64) -> Result<()> {
-    let member = identities.member(id).context("it is no longer a member")?;
+    let member = identities.membership().member(id).context("it is no longer a member")?;
     let header = identities.request_header(id, member.directory_id);
     let mut connection =
         connect::connect_to_member(identities, id, member, CONNECT_TIMEOUT).await?;

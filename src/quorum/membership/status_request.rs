@@ -11,6 +11,8 @@ use anyhow::{Context, Result, bail, ensure};
 use tokio::time::{Instant, error::Elapsed};
 
 use super::{peer_comparison, reused_directory_id};
+use crate::ids::VotingStatus;
+use crate::quorum::membership::signs::MemberEvent;
 use crate::observations::quorum_observation::PeerContact;
 use crate::quorum::comparison::comparison_report::ComparisonReport;
 use crate::quorum::divergence::{LogReport, QuorumStanding, Relation};
@@ -22,7 +24,7 @@ use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::Member;
 use crate::quorum::peers::connect::PeerMismatch;
 use crate::quorum::peers::hard_states::HardStateMessage;
-use crate::quorum::peers::identity_check::PeerIdentities;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::quorum::peers::peer_connection::PeerConnection;
 use crate::quorum::peers::{connect, hello};
 
@@ -50,7 +52,7 @@ pub(crate) async fn query_member(
     id: u64,
     existing_connection: Option<PeerConnection>,
 ) -> QueryResult {
-    let member = identities.member(id).context("it is no longer a member")?;
+    let member = identities.membership().member(id).context("it is no longer a member")?;
     let Some(mut connection) = existing_connection else {
         let mut connection = open_connection(identities, log, id, &member).await?;
         return match request_formats(identities, log, &mut connection, id, &member).await? {
@@ -167,7 +169,7 @@ pub(crate) fn read_status(
     let (message, report) = (HardStateMessage::decode(input)?, LogReport::decode(input)?);
     let (comparison, standing) = (ComparisonReport::decode(input)?, QuorumStanding::decode(input)?);
     if message.watermark().is_some() {
-        identities.note_log_at(from.node_id);
+        identities.note(MemberEvent::LogSeenAt(from.node_id));
     }
     let divergence = identities.divergence();
     let has_rival = message.hard_state.vote.zip(log.vote()).is_some_and(|(theirs, own)| {
@@ -196,9 +198,9 @@ pub(crate) fn read_status(
     };
     identities.hard_states().note_informant(from.node_id);
     // A node that only has the id of a member says nothing about that member, and the link to a non-member sets no time limit.
-    if identities.matches_membership(from) {
-        if let Some(time) = round_trip.filter(|_| identities.member(from.node_id).is_some()) {
-            identities.record_round_trip(from.node_id, time);
+    if identities.membership().accepts_directory(from) {
+        if let Some(time) = round_trip.filter(|_| identities.membership().member(from.node_id).is_some()) {
+            identities.round_trips().record(from.node_id, time);
         }
         peer_comparison::on_peer_report(identities, from.node_id, comparison, round_trip);
     }
@@ -267,5 +269,5 @@ fn on_peer_hard_state(
 
 /// Whether the others can decide without this voter, so that its hard state matters to them.
 pub(super) fn has_majority_without_self(identities: &PeerIdentities) -> bool {
-    identities.is_voter() && identities.other_voters().len() > 1
+    identities.membership().local().status() == VotingStatus::Voter && identities.membership().other_voters().len() > 1
 }

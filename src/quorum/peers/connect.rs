@@ -12,7 +12,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::timeout;
 
 use super::hello;
-use super::identity_check::PeerIdentities;
+use super::peer_identities::PeerIdentities;
 use super::peer_connection::PeerConnection;
 use crate::observations::quorum_observation::PeerContact;
 use crate::quorum::encoding::byte_reader::ByteReader;
@@ -49,7 +49,7 @@ pub(crate) async fn connect_to_member(
     member: Member,
     time_limit: Duration,
 ) -> Result<PeerConnection> {
-    let addresses = identities.candidate_addresses(id, &member);
+    let addresses = identities.addresses().candidates(id, &member);
     let limit = time_limit.max(CONNECT_TIMEOUT);
     let member = &member;
     let has_one_address = addresses.len() == 1;
@@ -86,7 +86,7 @@ pub(crate) async fn exchange_request(
     key: i16,
     write_body: impl FnOnce(&mut Vec<u8>),
 ) -> Result<(PeerStatus, ByteReader)> {
-    let member = identities.member(id).context("it is no longer a member")?;
+    let member = identities.membership().member(id).context("it is no longer a member")?;
     let header = identities.request_header(id, member.directory_id);
     let mut connection = connect_to_member(identities, id, member, time_limit).await?;
     connection.time_limit = time_limit;
@@ -100,8 +100,8 @@ pub(crate) async fn exchange_request(
 
 /// Succeeds if this member answers at its address in the membership.
 pub(crate) async fn check_address(identities: &PeerIdentities, id: u64) -> Result<()> {
-    let member = identities.member(id).context("it is no longer a member")?;
-    let member = identities.former_addresses().permitted_address(id, &member)?;
+    let member = identities.membership().member(id).context("it is no longer a member")?;
+    let member = identities.addresses().former.permitted_address(id, &member)?;
     let attempt = PeerConnection::open(identities.connection_security(), &member, CONNECT_TIMEOUT);
     connect_and_check_id(identities, attempt, CONNECT_TIMEOUT, id, &member).await.map(drop)
 }
@@ -164,7 +164,7 @@ mod tests {
     use super::*;
     use crate::ids::{Endpoint, Uuid};
     use crate::quorum::encoding::peer_messages::ReplicaKey;
-    use crate::quorum::peers::identity_check::PeerReply;
+    use crate::quorum::peers::peer_reply::PeerReply;
     use crate::security::ConnectionSecurity;
 
     const LOCAL: ReplicaKey = ReplicaKey { node_id: 1, directory_id: Uuid::from_u128(1) };

@@ -12,7 +12,7 @@ use kafka_protocol::error::ResponseError;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-use super::identity_check::PeerIdentities;
+use super::peer_identities::PeerIdentities;
 use super::peer_connection::PeerConnection;
 use crate::ids::Voter;
 use crate::quorum::fault_handler::FaultHandler;
@@ -123,8 +123,8 @@ async fn connect_to_leader(
 ) -> Result<PeerConnection> {
     // While this node catches up, the applied voters can have addresses that the newest membership has replaced.
     let id = raft_node_id(leader.id);
-    let entry = identities.member(id).unwrap_or_else(|| Member::from(leader));
-    let address = identities.former_addresses().permitted_address(id, &entry)?;
+    let entry = identities.membership().member(id).unwrap_or_else(|| Member::from(leader));
+    let address = identities.addresses().former.permitted_address(id, &entry)?;
     let mut connection =
         PeerConnection::open(identities.connection_security(), &address, CONNECT_TIMEOUT).await?;
     connection.time_limit = time_limit;

@@ -16,7 +16,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::{BufMut, Bytes};
 use tokio::time::{Instant, sleep};
 
-use super::identity_check::PeerIdentities;
+use super::peer_identities::PeerIdentities;
 use crate::environment::spawn_blocking;
 use crate::files::{read_small_file, write_durably};
 use crate::locks::lock;
@@ -79,7 +79,7 @@ impl PeerHardStatesFile {
     fn states_of_members(&self) -> Vec<(ReplicaKey, HardState)> {
         let mut states = self.identities.hard_states().all_hard_states();
         states.retain(|(replica, _)| {
-            self.identities.member_directory(replica.node_id) == Some(replica.directory_id)
+            self.identities.membership().member_directory(replica.node_id) == Some(replica.directory_id)
         });
         states
     }

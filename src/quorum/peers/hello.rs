@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use super::identity_check::{PeerIdentities, PeerReply};
+use super::peer_identities::PeerIdentities;
+use super::peer_reply::PeerReply;
 use super::peer_connection::PeerConnection;
+use crate::quorum::membership::signs::MemberEvent;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::{HelloResponse, PeerStatus};
@@ -37,8 +39,8 @@ pub(crate) async fn send_hello(
     let peer_reply = PeerReply { identity, status };
     // Hello gets this status only for an excluded directory.
     if status == PeerStatus::UnknownSender {
-        identities.note_log_at(identity.node_id);
-        identities.edit_signs(|signs| signs.is_excluded = true);
+        identities.note(MemberEvent::LogSeenAt(identity.node_id));
+        identities.note(MemberEvent::DirectoryExcluded);
     }
     if status != PeerStatus::Accepted {
         return Ok((peer_reply, None));
@@ -50,7 +52,7 @@ pub(crate) async fn send_hello(
     );
     let hello = peer_messages::read_hello_response(&mut input)?;
     if !hello.is_empty && identity != identities.local_key() {
-        identities.note_log_at(id);
+        identities.note(MemberEvent::LogSeenAt(id));
     }
     Ok((peer_reply, Some(hello)))
 }

@@ -10,7 +10,7 @@ use openraft::error::Unreachable;
 use tokio::sync::oneshot;
 
 use super::connect::{self, CONNECT_TIMEOUT};
-use super::identity_check::PeerReply;
+use super::peer_reply::PeerReply;
 use super::link_progress::Link;
 use super::peer_connection::PeerConnection;
 use super::raft_network::PeerNetwork;
@@ -68,7 +68,7 @@ impl PeerClient {
     /// An error if the peer must get no requests.
     pub(super) fn check_not_diverged(&self) -> Result<()> {
         let (identities, id) = (&self.network.identities, self.target_id);
-        let directory = identities.member_directory(id).unwrap_or(self.member.directory_id);
+        let directory = identities.membership().member_directory(id).unwrap_or(self.member.directory_id);
         ensure!(
             !identities.divergence().is_node_diverged(id, directory),
             "its metadata log has diverged from this node's"
@@ -98,7 +98,7 @@ impl PeerClient {
     pub(super) fn open_connection(&self) -> impl Future<Output = Result<PeerConnection>> + use<> {
         let (identities, target) = (self.network.identities.clone(), self.target_id);
         // The peer may have moved since this client was created.
-        let member = identities.member(target).unwrap_or_else(|| self.member.clone());
+        let member = identities.membership().member(target).unwrap_or_else(|| self.member.clone());
         Box::pin(async move {
             connect::connect_to_member(&identities, target, member, CONNECT_TIMEOUT).await
         })
@@ -109,7 +109,7 @@ impl PeerClient {
         let directory = self
             .network
             .identities
-            .member_directory(self.target_id)
+            .membership().member_directory(self.target_id)
             .unwrap_or(self.member.directory_id);
         let header = self.network.identities.request_header(self.target_id, directory);
         peer_messages::write_request_header(out, &header);

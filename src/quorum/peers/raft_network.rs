@@ -27,10 +27,11 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, timeout};
 
 use super::commit_linger;
 use super::connection_pool::ConnectionPool;
-use super::identity_check::PeerIdentities;
+use super::peer_identities::PeerIdentities;
 use super::link_progress::{self, PeerLinks, SentEntries};
 use super::peer_client::PeerClient;
 use super::peer_connection::RESPONSE_TIMEOUT;
+use crate::quorum::peers::identity_check::is_plausible_term;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages::{self, AppendResponse, SnapshotStep};
 use crate::quorum::encoding::raft_values;
@@ -196,7 +197,7 @@ impl RaftNetworkV2<TypeConfig> for PeerClient {
 /// Refuses a response with an implausible term, which openraft would otherwise adopt.
 fn check_vote(peer_vote: &Vote, local_vote: &Vote) -> Result<()> {
     ensure!(
-        PeerIdentities::is_plausible_term(peer_vote, local_vote.leader_id.term),
+        is_plausible_term(peer_vote, local_vote.leader_id.term),
         "its term {} is implausible",
         peer_vote.leader_id.term
     );

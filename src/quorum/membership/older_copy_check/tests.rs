@@ -13,6 +13,6 @@ fn starting_node_waits_for_slow_answers_before_it_votes() {
         let identities = nodes.quorum(1).0.latencies.identities.clone();
         assert!(identities.hard_states().is_check_pending());
         wait_until("the check has ended", || !identities.hard_states().is_check_pending()).await;
-        assert!(identities.round_trips()[&2] >= answer_delay);
+        assert!(identities.round_trips().recent()[&2] >= answer_delay);
     });
 }

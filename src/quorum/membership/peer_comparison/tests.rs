@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::controller::{Proposal, RaftClient};
-use crate::ids::{BrokerId, Uuid};
+use crate::ids::{BrokerId, Uuid, VotingStatus};
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages::{self, PeerStatus, TRANSFER_LEADER};
 use crate::quorum::{OfflineLog, Quorum};
@@ -80,10 +80,10 @@ fn leader_with_a_wrong_state_resigns_and_is_repaired_by_an_empty_directory() {
         let [finding] = &findings(&node(wrong))[..] else { panic!("{:?}", findings(&node(wrong))) };
         let expected = format!("different_state: the metadata at offset {offset} differs");
         assert!(finding.starts_with(&expected), "{finding}");
-        assert!(!identities(&node(wrong)).can_become_candidate());
+        assert!(!identities(&node(wrong)).check().can_become_candidate());
         let leader = node(others.into_iter().find(leads).unwrap());
-        wait_until("the leader knows", || !identities(&leader).may_lead(wrong)).await;
-        assert!(others.iter().all(|id| identities(&leader).may_lead(*id)));
+        wait_until("the leader knows", || !identities(&leader).check().may_lead(wrong)).await;
+        assert!(others.iter().all(|id| identities(&leader).check().may_lead(*id)));
         assert_eq!(offer_leadership(&leader, &node(wrong)).await, PeerStatus::Refused);
 
         nodes.stop(wrong).await;
@@ -91,13 +91,13 @@ fn leader_with_a_wrong_state_resigns_and_is_repaired_by_an_empty_directory() {
         nodes.start(wrong).await;
         wait_until("all voters have one hash", || {
             let hash = newest_hash(&node(wrong)).filter(|hash| hash.end_offset >= offset);
-            identities(&node(wrong)).is_voter()
+            identities(&node(wrong)).membership().local().status() == VotingStatus::Voter
                 && hash.is_some()
                 && others.iter().all(|id| newest_hash(&node(*id)) == hash)
         })
         .await;
         let is_well =
-            |node: Quorum| findings(&node).is_empty() && identities(&node).may_lead(wrong);
+            |node: Quorum| findings(&node).is_empty() && identities(&node).check().may_lead(wrong);
         wait_until("nothing is reported", || (1..=3).map(node).all(is_well)).await;
     });
 }
