@@ -6,7 +6,7 @@
 //!
 //! Kafka's linger delays every write, which limits a client that waits for each response to some 35 writes a second. Here the
 //! rate of a stream is measured without a linger, and requests are collected only while the stream keeps that rate. The first
-//! request of an API after a pause is no part of a stream, and ends the wait for all.
+//! request of an API after a pause is not part of a stream, and ends the wait for all.
 //!
 //! The stream must keep its rate in requests and in records. Only the first shows a slowed client that writes nothing, and only
 //! the second shows one that writes much in few requests. Requests without records begin no collection, because they cost brokers nothing.
@@ -45,7 +45,7 @@ impl AppendLinger {
     pub(super) fn new(linger_ms: i64) -> Self {
         let stream = WriteStream {
             linger_ms: linger_ms.min(WINDOW_MS),
-            // No stream is older than the process, whose start is no pause between two batches.
+            // No stream is older than the process, whose start is not a pause between two batches.
             next_collection_at: Ticks(0).plus_ms(STREAM_AGE_MS_MIN),
             ..WriteStream::default()
         };
@@ -58,21 +58,25 @@ impl AppendLinger {
         mut requests: Vec<QueuedRequest>,
         now: Ticks,
     ) -> Vec<QueuedRequest> {
-        let may_wait = self.stream.next_batch_at().is_some_and(|time| now < time);
         // Heartbeats pass the other requests, or a large cluster would never collect any.
-        let is_write = |it: &QueuedRequest| it.request.heartbeat().is_none();
-        let urgent_count =
-            requests.iter().filter(|it| is_write(it) && !self.note_arrival(it, now)).count();
-        if may_wait
-            && urgent_count == 0
-            && self.waiting_requests.len() + requests.len() < WAITING_MAX
-        {
+        let is_write = |queued: &QueuedRequest| queued.request.heartbeat().is_none();
+        let mut has_urgent_request = false;
+        for queued in requests.iter().filter(|queued| is_write(queued)) {
+            has_urgent_request |= !self.note_arrival(queued, now);
+        }
+        let is_batch_due = self.stream.next_batch_at().is_none_or(|time| time <= now);
+        let is_batch_full = self.waiting_requests.len() + requests.len() >= WAITING_MAX;
+
+        // An urgent request takes all waiting ones along, so that their order stays.
+        let may_wait = !is_batch_due && !is_batch_full && !has_urgent_request;
+        if may_wait {
             self.waiting_requests.extend(requests.extract_if(.., |it| is_write(it)));
         } else {
             requests.splice(..0, self.waiting_requests.drain(..));
             self.stream.new_request_count +=
                 requests.iter().filter(|it| is_write(it)).count() as i64;
         }
+        debug_assert!(self.waiting_requests.len() < WAITING_MAX);
         requests
     }
 
@@ -94,12 +98,15 @@ impl AppendLinger {
     fn note_arrival(&mut self, queued: &QueuedRequest, now: Ticks) -> bool {
         let ChangeSource::Kafka(api) = queued.source else { return false };
         let last_arrival = self.last_arrivals.insert(api as i16, now);
-        last_arrival.is_some_and(|time| now.ms_since(time) < WINDOW_MS)
-            && !matches!(
-                api,
-                ApiKey::ElectLeaders | ApiKey::BrokerRegistration | ApiKey::UnregisterBroker
-            )
-            && queued.request.timeout_ms().is_none_or(|ms| i64::from(ms) > 2 * WINDOW_MS)
+        let continues_stream = last_arrival.is_some_and(|time| now.ms_since(time) < WINDOW_MS);
+        // Partitions without a leader may be waiting for these requests.
+        let changes_leaders = matches!(
+            api,
+            ApiKey::ElectLeaders | ApiKey::BrokerRegistration | ApiKey::UnregisterBroker
+        );
+        let could_time_out =
+            queued.request.timeout_ms().is_some_and(|ms| i64::from(ms) <= 2 * WINDOW_MS);
+        continues_stream && !changes_leaders && !could_time_out
     }
 }
 
@@ -143,7 +150,9 @@ impl WriteStream {
         self.batch_count += 1;
         self.requests.count += request_count;
         self.records.count += record_count;
-        if gap_ms > STREAM_AGE_MS_MIN {
+
+        let is_new_stream = gap_ms > STREAM_AGE_MS_MIN;
+        if is_new_stream {
             (self.next_collection_at, self.backoff_ms) = (now.plus_ms(STREAM_AGE_MS_MIN), 0);
             self.restart(false);
         } else if self.is_collecting {
@@ -151,26 +160,36 @@ impl WriteStream {
             self.records.update_credit(record_count, gap_ms);
             let is_slowed = self.requests.credit_ms < 0 || self.records.credit_ms < 0;
             if is_slowed || age_ms >= COLLECTION_MS_MAX {
-                // After a longer collection, the stream itself has changed.
-                let has_failed = age_ms < STREAM_AGE_MS_MIN;
-                self.backoff_ms = if has_failed {
-                    (4 * self.backoff_ms).clamp(WINDOW_MS, BACKOFF_MS_MAX)
-                } else {
-                    0
-                };
-                self.next_collection_at = now.plus_ms(self.backoff_ms);
-                self.restart(false);
+                self.end_collection(age_ms, now);
             }
         } else if age_ms >= WINDOW_MS {
-            let saves_batches = self.batch_count * self.linger_ms > age_ms;
-            for rate in [&mut self.requests, &mut self.records] {
-                rate.required_rate = (rate.count * 10 * RATE_PERCENT_MIN / age_ms).max(1);
-                rate.credit_ms = rate.credit_ms.max(self.linger_ms * 3 / 4);
-            }
-            self.restart(saves_batches && now >= self.next_collection_at);
+            self.end_measurement(age_ms, now);
         }
     }
 
+    /// A stream that slows down at once has clients that wait for each response, so the next
+    /// attempt comes ever later. After a longer collection, the stream itself has changed.
+    fn end_collection(&mut self, age_ms: i64, now: Ticks) {
+        let has_slowed_clients = age_ms < STREAM_AGE_MS_MIN;
+        self.backoff_ms =
+            if has_slowed_clients { (4 * self.backoff_ms).clamp(WINDOW_MS, BACKOFF_MS_MAX) } else { 0 };
+        self.next_collection_at = now.plus_ms(self.backoff_ms);
+        self.restart(false);
+    }
+
+    /// Begins a collection if batches have come more often than once in the time of the linger.
+    fn end_measurement(&mut self, age_ms: i64, now: Ticks) {
+        for rate in [&mut self.requests, &mut self.records] {
+            rate.required_rate = (rate.count * 1_000 * RATE_PERCENT_MIN / 100 / age_ms).max(1);
+            // The first collected batch of an irregular stream can be small by chance.
+            rate.credit_ms = rate.credit_ms.max(self.linger_ms * 3 / 4);
+        }
+        let saves_batches = self.batch_count * self.linger_ms > age_ms;
+        debug_assert!(self.linger_ms > 0 || !saves_batches, "a linger of 0 collects nothing");
+        self.restart(saves_batches && now >= self.next_collection_at);
+    }
+
+    /// Begins a collection, or else a measurement.
     fn restart(&mut self, is_collecting: bool) {
         (self.started_at, self.is_collecting) = (self.last_batch_at, is_collecting);
         (self.batch_count, self.requests.count, self.records.count) = (0, 0, 0);

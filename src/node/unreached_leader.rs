@@ -83,33 +83,63 @@ fn observe_brokers(
     // A broker with a new disk has two rows, and the newer one counts.
     rows.sort_by_key(|row| row.last_fetch_ms);
     let rows: BTreeMap<_, _> = rows.iter().map(|row| (row.id, row)).collect();
-    let observe = |(id, is_fenced, changed_at): (BrokerId, bool, Offset)| {
+
+    let mut brokers = BTreeMap::new();
+    for registration in state.image.brokers().filter(|it| !state.image.is_sessionless(it.id)) {
+        let (id, is_fenced) = (registration.id, registration.fenced);
         let mut broker = known_brokers.remove(&id).unwrap_or_default();
-        broker.unfenced_until = if is_fenced { changed_at } else { Offset::MAX };
+        broker.unfenced_until = if is_fenced { registration.stamp.offset } else { Offset::MAX };
+
+        // A fetch, a heartbeat and this leader's election each count as contact.
         let fetched_at = rows.get(&id).map(|row| ticks.plus_ms(row.last_fetch_ms - now));
         let heard_at = fetched_at.iter().chain(heartbeats.get(&id)).fold(&elected_at, Ord::max);
         let is_silent = ticks.ms_since(*heard_at) > silence_ms_max;
-        let offset = rows.get(&id).map_or(-1, |row| row.end_offset);
-        // A fenced broker may be starting: it needs longer to arrive, and may read a snapshot for a long time.
-        let arrival_ms_max = if is_fenced { silence_ms_max } else { ARRIVAL_MS_MAX };
-        let should_advance = offset < state.log.end() && !is_fenced && !is_silent;
-        broker.position.take_if(|(known_offset, _)| *known_offset != offset || !should_advance);
-        let (_, advanced_at) = *broker.position.get_or_insert((offset, ticks));
-        broker.makes_progress = !is_silent && ticks.ms_since(advanced_at) <= 2 * silence_ms_max;
 
+        // A fenced broker may be starting, and may read a snapshot for a long time.
+        let offset = rows.get(&id).map_or(-1, |row| row.end_offset);
+        let should_advance = offset < state.log.end() && !is_fenced && !is_silent;
+        let advanced_at = broker.note_position(offset, should_advance, ticks);
+        let is_stuck = ticks.ms_since(advanced_at) > 2 * silence_ms_max;
+        broker.makes_progress = !is_silent && !is_stuck;
+
+        // Only what it has asked voters after its last progress counts against this leader.
         let since = advanced_at.min(*heard_at).plus_ms(REPORT_DELAY_MS_MAX);
         let mut reports = searches.voters_asked_by(id, since);
-        reports.retain(|id, _| state.quorum.voters.iter().any(|voter| voter.id == *id));
-        broker.search_began_at.take_if(|time| *time <= since || reports.is_empty());
-        broker.search_began_at = broker.search_began_at.or_else(|| reports.values().copied().min());
-        let began_at = broker.search_began_at.unwrap_or(ticks);
-        reports.retain(|_, _| !broker.makes_progress && ticks.ms_since(began_at) > arrival_ms_max);
-        broker.has_asked_again = reports.values().any(|it| it.ms_since(began_at) > ARRIVAL_MS_MAX);
-        broker.asked_voters = reports.into_keys().collect();
-        (id, broker)
-    };
-    let brokers = state.image.brokers().filter(|broker| !state.image.is_sessionless(broker.id));
-    brokers.map(|broker| (broker.id, broker.fenced, broker.stamp.offset)).map(observe).collect()
+        reports.retain(|asked_node, _| state.quorum.is_voter(*asked_node));
+        let arrival_ms_max = if is_fenced { silence_ms_max } else { ARRIVAL_MS_MAX };
+        broker.note_search(reports, since, arrival_ms_max, ticks);
+        brokers.insert(id, broker);
+    }
+    brokers
+}
+
+impl BrokerReach {
+    /// Returns since when the broker has stayed at this offset although it should advance.
+    fn note_position(&mut self, offset: Offset, should_advance: bool, now: Ticks) -> Ticks {
+        self.position.take_if(|(known_offset, _)| *known_offset != offset || !should_advance);
+        let (_, advanced_at) = *self.position.get_or_insert((offset, now));
+        advanced_at
+    }
+
+    /// `reports` has the voters that it has asked for the leader after `since`, with the times.
+    fn note_search(
+        &mut self,
+        mut reports: BTreeMap<BrokerId, Ticks>,
+        since: Ticks,
+        arrival_ms_max: Millis,
+        now: Ticks,
+    ) {
+        self.search_began_at.take_if(|began_at| *began_at <= since || reports.is_empty());
+        self.search_began_at = self.search_began_at.or_else(|| reports.values().copied().min());
+        let began_at = self.search_began_at.unwrap_or(now);
+
+        let may_still_arrive = now.ms_since(began_at) <= arrival_ms_max;
+        if self.makes_progress || may_still_arrive {
+            reports.clear();
+        }
+        self.has_asked_again = reports.values().any(|time| time.ms_since(began_at) > ARRIVAL_MS_MAX);
+        self.asked_voters = reports.into_keys().collect();
+    }
 }
 
 /// The voters in whose favour the leader should resign; none if it should stay. More brokers have asked each than make progress here.

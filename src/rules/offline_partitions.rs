@@ -8,7 +8,8 @@
 //! |---|---|
 //! | the answers of running replicas | 25 seconds after Kafka would elect |
 //! | a replica that may have records which Kafka's choice has lost | `yakt.log.comparison.wait.ms` |
-//! | the same, if Kafka's choice has changed its directory and has reported no record | both answer, or an operator elects |
+//! | replicas that start together with a last leader that was only killed | 10 seconds |
+//! | a replica that may have records, if Kafka's choice has changed its directory and has reported no record | both answer, or an operator elects |
 //!
 //! Two marks in Kafka's records carry over a failover what a registration has shown. A replica whose directory has changed
 //! has the directory [`directory::REPLACED`]. Its log may be empty or complete, so the mark delays elections and decides
@@ -70,13 +71,22 @@ impl Candidates<'_> {
         if let Some(wait) = self.limited_wait(choice, unclean) {
             return ElectionOutcome::LimitedWait(wait);
         }
+
         let best = self.best_replacement(choice).unwrap_or(choice);
-        let awaited = self.brokers(|it| match it.is_running {
-            is_running if it.broker == best.broker => !is_running,
-            false if unclean == UncleanElection::Requested => false,
-            _ => self.is_endangered(it, choice, best, unclean),
+        debug_assert!(
+            best.broker == choice.broker || (best.log.is_some() && choice.log.is_some()),
+            "only the logs of both can overrule Kafka's choice"
+        );
+        let awaited = self.brokers(|replica| {
+            if replica.broker == best.broker {
+                // Kafka's choice has failed again, and no running replica can replace it.
+                return !replica.is_running;
+            }
+            let is_given_up = unclean == UncleanElection::Requested && !replica.is_running;
+            !is_given_up && self.is_endangered(replica, choice, best, unclean)
         });
         if awaited.is_empty() {
+            debug_assert!(best.is_running, "a leader runs");
             ElectionOutcome::Leader(best.broker)
         } else {
             ElectionOutcome::UnlimitedWait(awaited)
@@ -149,20 +159,23 @@ impl Candidates<'_> {
 
     /// The best log that can replace Kafka's choice. Among equal ones, that which keeps the oldest records of the choice.
     fn best_replacement(&self, choice: &Candidate<'_>) -> Option<&Candidate<'_>> {
-        let replacements = || self.iter().filter(|it| self.can_replace(it, choice));
+        let replacements = || self.iter().filter(|replica| self.can_replace(replica, choice));
         let best = best_log(replacements())?;
-        best_log(replacements().filter(|it| it.contains(best) && it.has_records_of(choice)))
-            .or(Some(best))
+        let loses_nothing =
+            |replica: &&Candidate<'_>| replica.contains(best) && replica.has_records_of(choice);
+        best_log(replacements().filter(loses_nothing)).or(Some(best))
     }
 
     /// Whether this replica has all records of Kafka's choice that may have been acknowledged, and more. Equal logs
     /// suffice if Kafka's choice has failed again.
     fn can_replace(&self, candidate: &Candidate<'_>, choice: &Candidate<'_>) -> bool {
         let [end, choice_end] = [candidate, choice].map(|it| it.log.map(|log| log.end_offset));
-        let has_more = match candidate.contains(choice) {
-            true => end > choice_end || (end == choice_end && !choice.is_running),
-            false => candidate.supersedes(choice),
+        let has_more = if candidate.contains(choice) {
+            end > choice_end || (end == choice_end && !choice.is_running)
+        } else {
+            candidate.supersedes(choice)
         };
+
         // A stale replica that was down has missed the retention that the others have applied. Its
         // oldest records are given up for newer ones, even if they were in fact deleted by hand.
         let is_choice_stale = !choice.is_eligible && !choice.is_last_leader;
@@ -178,23 +191,34 @@ impl Candidates<'_> {
     fn has_acceptable_start(&self, candidate: &Candidate<'_>, other: &Candidate<'_>) -> bool {
         let Some((log, other_log)) = candidate.log.zip(other.log) else { return false };
         let LastSync { was_fenced, ms_before_outage, .. } = candidate.last_sync;
+        // It left the ISR because its broker failed, at about the same time as the last leader.
         let has_failed_together =
             was_fenced && ms_before_outage < self.ctx.settings.broker_session_timeout_ms / 2;
+
+        // An earlier start could bring back records that DeleteRecords has removed. That request
+        // waits for all unfenced replicas, and a last leader without power was silent for a whole
+        // session. So a replica that has failed together with it has missed no such deletion.
         if log.start_offset < other_log.start_offset {
-            // DeleteRecords waits for all unfenced replicas, and a last leader without power was silent for a whole session.
-            return has_failed_together && log.has_epoch_at_start && !self.has_host_survived();
+            let has_seen_all_deletions = has_failed_together && !self.has_host_survived();
+            return has_seen_all_deletions && log.has_epoch_at_start;
         }
-        // The oldest records are given up only for the newest ones, which a power loss has taken from the last leader.
-        let has_lost_end =
-            candidate.follows_last_leader || log.high_watermark > other_log.end_offset;
-        let is_power_loss = other.is_last_leader
+        if !log.lacks_start_of(other_log) {
+            return true;
+        }
+
+        // A later start gives up the oldest records. That is accepted for the newest ones, which a
+        // power loss has taken from the last leader, and if the other replica cannot lead at all.
+        let may_have_lost_power = other.is_last_leader
             && !is_clean(self.partition, other.broker)
-            && !self.has_host_survived()
-            && (has_failed_together || has_lost_end);
-        !log.lacks_start_of(other_log) || is_power_loss || !other.is_running
+            && !self.has_host_survived();
+        let shows_lost_end =
+            candidate.follows_last_leader || log.high_watermark > other_log.end_offset;
+        let saves_newest_records = may_have_lost_power && (has_failed_together || shows_lost_end);
+        saves_newest_records || !other.is_running
     }
 
-    /// Whether a changed directory forbids the election of `best`, because it could erase records of this replica.
+    /// Whether a changed directory forbids the election of `best`, because it could erase records
+    /// of this replica. Without a changed directory, no replica is endangered.
     fn is_endangered(
         &self,
         candidate: &Candidate<'_>,
@@ -202,23 +226,34 @@ impl Candidates<'_> {
         best: &Candidate<'_>,
         unclean: UncleanElection,
     ) -> bool {
-        let flushed_ms = best.last_sync.ms_before_outage.saturating_add(self.last_minute_ms());
-        let may_have_more = if unclean == UncleanElection::Forbidden {
-            let is_recent = candidate.last_sync.ms_before_outage <= flushed_ms;
-            best.may_be_new() || (candidate.is_silent() && is_recent)
-        } else {
-            choice.log.is_none() || self.iter().all(|it| it.is_silent() || it.may_be_new())
-        };
-        let is_unproven = candidate.broker != choice.broker && !best.has_records_of(candidate);
+        // The directory of this replica has changed. Kafka may have elected it earlier, and its
+        // log may only have moved. So it must answer, unless `best` is known to have its records.
         let is_deferred =
             is_deferred(self.partition, candidate.broker, self.unclean_since.is_some());
-        (is_deferred && candidate.is_silent() && is_unproven)
-            || (choice.may_be_new() && may_have_more && !candidate.is_blank())
+        let is_unproven = candidate.broker != choice.broker && !best.has_records_of(candidate);
+        if is_deferred && candidate.is_silent() && is_unproven {
+            return true;
+        }
+
+        // The remaining rules protect records against a choice of Kafka that may be a new disk.
+        if !choice.may_be_new() || candidate.is_blank() {
+            return false;
+        }
+        if unclean == UncleanElection::Forbidden {
+            // A replica that left the ISR much earlier than `best` has only what `best` has flushed.
+            let flushed_ms = best.last_sync.ms_before_outage.saturating_add(self.last_minute_ms());
+            let may_have_more = candidate.last_sync.ms_before_outage <= flushed_ms;
+            best.may_be_new() || (candidate.is_silent() && may_have_more)
+        } else {
+            // An unclean election accepts the loss of some records, but not of the whole log.
+            let has_old_log = self.iter().any(|other| !other.is_silent() && !other.may_be_new());
+            choice.log.is_none() || !has_old_log
+        }
     }
 }
 
-/// The best of the logs that have been reported: the most recent one, unless another one extends it. Among equal logs it
-/// is the one with the fewest deleted records.
+/// The best of the logs that have been reported: the most recent one, unless another one extends it. Among logs with the
+/// same end it is the one that begins last, so that no deleted record returns.
 fn best_log<'c>(candidates: impl Iterator<Item = &'c Candidate<'c>>) -> Option<&'c Candidate<'c>> {
     let mut answered: Vec<_> = candidates.filter_map(|it| Some((it, it.log?))).collect();
     answered.sort_by_key(|(it, log)| {
@@ -229,7 +264,9 @@ fn best_log<'c>(candidates: impl Iterator<Item = &'c Candidate<'c>>) -> Option<&
     });
     let bounds = |log: &ReplicaLog| (log.end_offset, log.start_offset);
     let best = answered.into_iter().reduce(|best, next| {
-        if next.1.contains(best.1) && bounds(next.1) > bounds(best.1) { next } else { best }
+        let ((_, best_log), (_, next_log)) = (best, next);
+        let extends_best = next_log.contains(best_log) && bounds(next_log) > bounds(best_log);
+        if extends_best { next } else { best }
     });
     best.map(|(candidate, _)| candidate)
 }
@@ -272,11 +309,12 @@ pub(crate) fn is_directory_replaced(
     new_dir: Uuid,
 ) -> bool {
     let registration = ctx.image.broker(broker).zip(partition.directory(broker));
-    ctx.settings.compares_logs()
-        && partition.replicas.len() > 1
-        && !(partition.leader.is_some() && partition.isr.contains(&broker))
-        && registration
-            .is_some_and(|(it, old_dir)| is_online(it, new_dir) && !is_online(it, old_dir))
+    let is_old_directory_gone = registration
+        .is_some_and(|(broker, old_dir)| is_online(broker, new_dir) && !is_online(broker, old_dir));
+    // A running leader checks the log of each replica in its ISR.
+    let is_checked_by_leader = partition.leader.is_some() && partition.isr.contains(&broker);
+    let has_other_replicas = partition.replicas.len() > 1;
+    ctx.settings.compares_logs() && has_other_replicas && is_old_directory_gone && !is_checked_by_leader
 }
 
 /// Whether Kafka may already have elected this replica, for which YAKt waits because its directory has changed.

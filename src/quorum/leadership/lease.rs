@@ -55,7 +55,10 @@ impl Lease {
         let pause = now - self.heard_at;
         if self.leader_vote == Some(vote) {
             self.long_pause.take_if(|(_, ended_at)| now - *ended_at > limits.stand_back);
-            if pause * 2 > self.timeout(limits) && pause <= limits.silence * PAUSE_TIMEOUTS_MAX {
+            // The leader has survived this pause, so a similar one should not cause an election.
+            let is_near_timeout = pause * 2 > self.timeout(limits);
+            let is_outage = pause > limits.silence * PAUSE_TIMEOUTS_MAX;
+            if is_near_timeout && !is_outage {
                 self.long_pause = Some((pause, now));
             }
             // Earlier requests were on their way already. A leader that has resigned may still repeat its last ones.

@@ -26,7 +26,7 @@ use crate::time_and_random::RandomSource;
 
 /// The longest time between two steps.
 const STEP_INTERVAL: Duration = Duration::from_millis(100);
-/// The same while a leader that shuts down waits for a successor.
+/// A leader that shuts down looks for a successor at this interval.
 const SHUTDOWN_STEP_INTERVAL: Duration = Duration::from_millis(2);
 /// So many resignations are remembered.
 const RESIGNATIONS_MAX: usize = 16;
@@ -154,6 +154,12 @@ impl ResignReason {
     }
 }
 
+impl LeadershipAction {
+    fn begins_election(&self) -> bool {
+        matches!(self, Self::AskForPreVotes | Self::ElectSelf | Self::EndOwnTerm)
+    }
+}
+
 impl LeadershipMachine {
     /// `vote` is the one with which the node has started.
     pub(super) fn new(
@@ -172,9 +178,10 @@ impl LeadershipMachine {
             (LeadershipEvent::LeaderRequest(vote), _) => self.lease.renew(vote, &self.limits, now),
             (LeadershipEvent::LeaseEnded(vote, reason), _) => self.lease.end(vote, reason, now),
             (LeadershipEvent::Resign(reason), Role::Leader(term)) => {
-                term.request
-                    .take_if(|(earlier_reason, _)| *earlier_reason != ResignReason::Shutdown);
-                term.request.get_or_insert((reason, now));
+                // A shutdown is requested only once, so no later request may replace it.
+                if !term.is_shutting_down() {
+                    term.request = Some((reason, now));
+                }
             }
             (LeadershipEvent::Resign(_), _) => {}
         }
@@ -189,18 +196,24 @@ impl LeadershipMachine {
         self.limits = node.limits;
         let mut actions = Vec::new();
         // A leader whose disk hangs cannot store the vote for its successor, and remains openraft's leader.
+        let knows_no_successor = self.lease.leader_vote <= Some(node.vote);
         let wake_at =
-            match node.quorum.as_ref().filter(|_| self.lease.leader_vote <= Some(node.vote)) {
+            match node.quorum.as_ref().filter(|_| knows_no_successor) {
                 Some(quorum) => self.lead(node, quorum, now, &mut actions),
                 None => self.follow_or_campaign(node, now, &mut actions),
             };
+        debug_assert!(
+            node.may_campaign || !actions.iter().any(LeadershipAction::begins_election),
+            "a node that must not lead begins no election"
+        );
         self.last_votes = (node.newest_vote, self.lease.leader_vote);
         (actions, wake_at.unwrap_or(now + STEP_INTERVAL).min(now + STEP_INTERVAL))
     }
 
     /// Whether this node, whose vote is `vote`, has a living leader. A leader counts itself until it resigns.
     pub(super) fn has_leader(&self, vote: Vote, now: Instant) -> bool {
-        if !vote.committed || vote.leader_id.voted_for != self.local_id {
+        let is_elected = vote.committed && vote.leader_id.voted_for == self.local_id;
+        if !is_elected {
             let is_known = vote.committed && self.lease.leader_vote >= Some(vote);
             return is_known && self.lease.is_valid(&self.limits, now);
         }
@@ -211,6 +224,7 @@ impl LeadershipMachine {
         }
     }
 
+    /// Whether this node campaigns when a leader names it as its successor (rule 4).
     pub(super) fn accepts_succession(&self, now: Instant) -> bool {
         self.recent_resignations(self.limits.stand_back, now).all(ResignReason::is_about_brokers)
     }
@@ -224,49 +238,64 @@ impl LeadershipMachine {
         self.resignations.iter().filter(move |(_, at)| now - *at <= time).map(|(reason, _)| reason)
     }
 
+    /// A step of a node that does not lead (rule 1). Returns when it asks for pre-votes next.
     fn follow_or_campaign(
         &mut self,
         node: &NodeSituation,
         now: Instant,
         actions: &mut Vec<LeadershipAction>,
     ) -> Option<Instant> {
-        let (leader, (last_vote, last_leader)) = (self.lease.leader_vote, self.last_votes);
-        let turns = self.turns(node, now);
-        let mut campaign = match std::mem::replace(&mut self.role, Role::Follower) {
-            Role::Candidate(campaign) if leader == last_leader => campaign,
-            _ => Campaign::default(),
-        };
         let has_lease = self.lease.election_start(&self.limits) > now;
-        if has_lease && !campaign.is_election_running() {
-            campaign = Campaign::default();
-        }
-        if node.newest_vote != last_vote && node.newest_vote > leader {
-            campaign.note_election(now, self.random.below(100) as u32);
-        }
+        let mut campaign = self.take_campaign(node, has_lease, now);
+        let is_only_voter = node.other_voters.is_empty();
+        // openraft would ask only after the sync, and so end the election that this vote decides.
+        let is_syncing_vote = node.newest_vote > Some(node.vote);
+
         let mut attempt_at = None;
-        if !node.may_campaign {
-            // It still notes the elections, for the time when it may.
-        } else if node.other_voters.is_empty() {
+        if node.may_campaign && is_only_voter {
             // A leader that has removed itself has to commit that first.
-            let follows_another =
-                leader.is_some_and(|vote| vote.leader_id.voted_for != self.local_id);
-            actions
-                .extend((!(follows_another && has_lease)).then_some(LeadershipAction::ElectSelf));
-        } else if node.newest_vote > Some(node.vote) {
-            // openraft would ask only after the sync of this vote, and so end the election that the vote has just decided.
-        } else {
+            let leader = self.lease.leader_vote.map(|vote| vote.leader_id.voted_for);
+            let follows_another = has_lease && leader.is_some_and(|id| id != self.local_id);
+            if !follows_another {
+                actions.push(LeadershipAction::ElectSelf);
+            }
+        } else if node.may_campaign && !is_syncing_vote {
+            let turns = self.turns(node, now);
             if campaign.next_attempt(turns, &self.limits) <= now {
+                debug_assert!(!has_lease, "rule 1");
                 actions.push(LeadershipAction::AskForPreVotes);
                 campaign.note_attempt(now);
             }
             attempt_at = Some(campaign.next_attempt(turns, &self.limits));
         }
+
+        // A node that must not lead counts the elections too, for the time when it may.
         if !has_lease || campaign.is_election_running() {
             self.role = Role::Candidate(campaign);
         }
         attempt_at
     }
 
+    /// Makes this node a follower, and returns its campaign with what has happened since the last
+    /// step. A campaign ends with a new leader, or if the old one is heard before any election.
+    fn take_campaign(&mut self, node: &NodeSituation, has_lease: bool, now: Instant) -> Campaign {
+        let (last_vote, last_leader) = self.last_votes;
+        let leader = self.lease.leader_vote;
+        let goes_on = |campaign: &Campaign| {
+            leader == last_leader && (!has_lease || campaign.is_election_running())
+        };
+        let mut campaign = match std::mem::replace(&mut self.role, Role::Follower) {
+            Role::Candidate(campaign) if goes_on(&campaign) => campaign,
+            _ => Campaign::default(),
+        };
+        let has_election_begun = node.newest_vote != last_vote && node.newest_vote > leader;
+        if has_election_begun {
+            campaign.note_election(now, self.random.below(100) as u32);
+        }
+        campaign
+    }
+
+    /// The place of this node among the voters that can replace the last leader.
     fn turns(&self, node: &NodeSituation, now: Instant) -> Turns {
         let last_leader = self.lease.leader_vote.map(|vote| vote.leader_id.voted_for);
         let rivals = || node.other_voters.iter().filter(|id| Some(**id) != last_leader);
@@ -280,7 +309,10 @@ impl LeadershipMachine {
             start: self.lease.election_start(&self.limits),
             election_time_min: if has_crashed { Duration::ZERO } else { self.limits.lease / 2 },
         };
-        if self.recent_resignations(self.limits.stand_back, now).next().is_some() {
+
+        // Rule 4: its fault may last, so all other voters get their turns first.
+        let has_resigned = self.recent_resignations(self.limits.stand_back, now).next().is_some();
+        if has_resigned {
             turns.start += self.limits.lease + self.limits.turn * turns.voter_count;
         }
         turns
@@ -303,13 +335,17 @@ impl LeadershipMachine {
         };
         term.progress.update(quorum, term.elected_at, &limits, now);
         term.report_contact(&limits, now, actions);
+
         if let Some(resigned_at) = term.resigned_at {
-            if node.may_campaign && now - resigned_at > limits.succession {
+            let is_successor_overdue = now - resigned_at > limits.succession;
+            if is_successor_overdue && node.may_campaign {
                 actions.push(LeadershipAction::EndOwnTerm);
             }
         } else if let Some((reason, successor)) = self.choose_resignation(&mut term, quorum, now) {
+            debug_assert_ne!(successor, self.local_id, "a leader does not succeed itself");
             term.resigned_at = Some(now);
             self.lease.end(term.vote, LeaseEnd::Transfer(successor), now);
+            // A shutdown is not a failure, so it does not count for rules 4 and 5.
             if reason != ResignReason::Shutdown {
                 self.resignations.push_front((reason.clone(), now));
                 self.resignations.truncate(RESIGNATIONS_MAX);
@@ -319,15 +355,16 @@ impl LeadershipMachine {
             term.next_heartbeat_at = now + limits.heartbeat;
             actions.push(LeadershipAction::SendHeartbeats);
         }
+
+        // A leader that has removed itself stays until openraft has named its successor.
         term.removed_at = quorum.is_removed.then(|| term.removed_at.unwrap_or(now));
-        if term.removed_at.is_some_and(|time| now - time > REMOVED_LEADER_DELAY + limits.heartbeat)
-        {
+        let hand_over_time = REMOVED_LEADER_DELAY + limits.heartbeat;
+        if term.removed_at.is_some_and(|removed_at| now - removed_at > hand_over_time) {
             actions.push(LeadershipAction::LeaveQuorum);
         }
-        let wake_at = match term.request {
-            Some((ResignReason::Shutdown, _)) => now + SHUTDOWN_STEP_INTERVAL,
-            _ => term.next_heartbeat_at,
-        };
+
+        let wake_at =
+            if term.is_shutting_down() { now + SHUTDOWN_STEP_INTERVAL } else { term.next_heartbeat_at };
         self.role = Role::Leader(term);
         Some(wake_at).filter(|wake_at| *wake_at > now)
     }
@@ -339,28 +376,40 @@ impl LeadershipMachine {
         quorum: &QuorumProgress,
         now: Instant,
     ) -> Option<(ResignReason, u64)> {
+        // Rule 2: without progress any other voter will do. The only voter never resigns.
         let limits = &self.limits;
         let reasons = self.recent_resignations(limits.memory, now);
-        let stall_count = reasons.filter(|it| **it == ResignReason::StuckEntries).count() as u32;
+        let stall_count = reasons.filter(|reason| **reason == ResignReason::StuckEntries).count() as u32;
         if let Some(reason) = term.progress.failure(quorum, stall_count, limits, now) {
             return Some((reason, quorum.likeliest_successor(limits)?));
         }
-        term.request.take_if(|(reason, at)| {
-            *reason != ResignReason::Shutdown && now - *at > limits.silence
-        });
+
+        // The reason of a request that is no longer repeated has ended.
+        if !term.is_shutting_down() {
+            term.request.take_if(|(_, requested_at)| now - *requested_at > limits.silence);
+        }
+
+        // Rule 3: a working leader must not be exchanged for a time without any.
         let (reason, _) = term.request.as_ref()?;
         let successor = match reason {
+            // This node will not be there for a second election, so the successor needs all entries.
             ResignReason::Shutdown => quorum.electable_voter(quorum.last_index, |_| true),
-            ResignReason::UnreachedByBrokers(voters) => {
-                let reasons = self.recent_resignations(limits.session * REMEMBERED_SESSIONS, now);
-                let count = reasons.filter(|reason| reason.is_about_brokers()).count();
-                let sessions = SESSIONS_BEFORE_RESIGNATION.into_iter().take(count + 1).max()?;
-                let is_due = now - term.elected_at >= limits.session * sessions;
-                quorum.electable_voter(quorum.commit_index, |id| is_due && voters.contains(&id))
+            ResignReason::UnreachedByBrokers(_) if !self.may_resign_for_brokers(term, now) => None,
+            ResignReason::UnreachedByBrokers(reached_voters) => {
+                quorum.electable_voter(quorum.commit_index, |id| reached_voters.contains(&id))
             }
             _ => quorum.electable_voter(quorum.commit_index, |_| true),
         };
         Some((reason.clone(), successor?))
+    }
+
+    /// Whether this node has led for long enough after its earlier resignations (rule 5).
+    fn may_resign_for_brokers(&self, term: &LeaderTerm, now: Instant) -> bool {
+        let session = self.limits.session;
+        let reasons = self.recent_resignations(session * REMEMBERED_SESSIONS, now);
+        let count = reasons.filter(|reason| reason.is_about_brokers()).count();
+        let last_row = SESSIONS_BEFORE_RESIGNATION.len() - 1;
+        now - term.elected_at >= session * SESSIONS_BEFORE_RESIGNATION[count.min(last_row)]
     }
 }
 
@@ -376,6 +425,10 @@ impl LeaderTerm {
             removed_at: None,
             has_reported_lost_majority: false,
         }
+    }
+
+    fn is_shutting_down(&self) -> bool {
+        matches!(self.request, Some((ResignReason::Shutdown, _)))
     }
 
     fn report_contact(

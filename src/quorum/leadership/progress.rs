@@ -53,7 +53,7 @@ pub(super) struct VoterProgress {
     pub(super) snapshot_bytes: u64,
     /// For how long heartbeats have passed the oldest entries for it.
     pub(super) entries_wait_time: Duration,
-    /// The same beyond the time that their bytes take on the slowest link.
+    /// By how much that wait exceeds the time that their bytes take on the slowest link.
     pub(super) overdue_time: Duration,
 }
 
@@ -62,10 +62,13 @@ pub(super) struct VoterProgress {
 pub(super) struct TermProgress {
     /// When a majority last acknowledged it, plus the time that slow disks and networks explain.
     pub(super) contact_at: Instant,
-    /// The commit index, and since when later entries wait.
-    committed: (Option<u64>, Instant),
-    /// What the voters have acknowledged, and since when later entries wait although no bytes are on their way.
-    acknowledged: (Vec<(Option<u64>, u64)>, Instant),
+    commit_index: Option<u64>,
+    /// Since when entries after that index wait.
+    committed_at: Instant,
+    /// The index and the bytes of a snapshot that each voter has acknowledged.
+    positions: Vec<(Option<u64>, u64)>,
+    /// Since when later entries wait, although no bytes are on their way.
+    advanced_at: Instant,
     /// An entry that is not applied yet, and when this leader had it.
     awaited_entry: Option<(Option<u64>, Instant)>,
     /// How long the last such entry took.
@@ -122,8 +125,10 @@ impl TermProgress {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             contact_at: now,
-            committed: (None, now),
-            acknowledged: (Vec::new(), now),
+            commit_index: None,
+            committed_at: now,
+            positions: Vec::new(),
+            advanced_at: now,
             awaited_entry: None,
             last_entry_time: Duration::ZERO,
         }
@@ -137,26 +142,38 @@ impl TermProgress {
         limits: &TimeLimits,
         now: Instant,
     ) {
+        let is_only_voter = quorum.voters.is_empty();
         let silence = quorum.majority_silence.unwrap_or(now - elected_at);
-        let silence = if quorum.voters.is_empty() { Duration::ZERO } else { silence };
+        let silence = if is_only_voter { Duration::ZERO } else { silence };
         let contact_at = now.checked_sub(silence.saturating_sub(quorum.allowance(limits)));
         self.contact_at = self.contact_at.max(contact_at.unwrap_or(elected_at));
+
+        self.update_replication(quorum, now);
+        self.update_entry_time(quorum, now);
+    }
+
+    fn update_replication(&mut self, quorum: &QuorumProgress, now: Instant) {
         let is_idle = quorum.commit_index >= quorum.last_index;
-        if is_idle || quorum.commit_index != self.committed.0 {
-            self.committed = (quorum.commit_index, now);
+        if is_idle || quorum.commit_index != self.commit_index {
+            (self.commit_index, self.committed_at) = (quorum.commit_index, now);
         }
+
+        // A voter that catches up commits nothing for a long time, but that is progress too.
         let positions = quorum.voters.iter().map(|voter| (voter.match_index, voter.snapshot_bytes));
         let has_moving_bytes = quorum.voters.iter().any(|voter| {
             voter.is_responsive
                 && !voter.entries_wait_time.is_zero()
                 && voter.overdue_time.is_zero()
         });
-        if self.committed.1 == now
-            || has_moving_bytes
-            || !positions.clone().eq(self.acknowledged.0.iter().copied())
-        {
-            self.acknowledged = (positions.collect(), now);
+        let has_new_position = !positions.clone().eq(self.positions.iter().copied());
+        if self.committed_at == now || has_moving_bytes || has_new_position {
+            (self.positions, self.advanced_at) = (positions.collect(), now);
         }
+        debug_assert!(self.advanced_at >= self.committed_at, "a commit is progress");
+    }
+
+    /// Measures one entry at a time, from its proposal until it is applied.
+    fn update_entry_time(&mut self, quorum: &QuorumProgress, now: Instant) {
         if let Some((_, since)) = self.awaited_entry.take_if(|it| quorum.applied_index >= it.0) {
             self.last_entry_time = now - since;
         } else if self.awaited_entry.is_none() {
@@ -185,29 +202,33 @@ impl TermProgress {
         limits: &TimeLimits,
         now: Instant,
     ) -> Option<ResignReason> {
+        if !self.has_contact(limits, now) {
+            return Some(ResignReason::NoMajority);
+        }
+
+        // If all disks are slow, another leader would not help.
         let is_faster = |voter: &VoterProgress| {
             voter.is_responsive
                 && voter.match_index > quorum.synced_index
                 && voter.response_time * FASTER_DISK_FACTOR < quorum.sync_time
         };
-        let factor = 1 << stall_count.min(DOUBLINGS_MAX);
-        // Bytes that arrive slowly are progress. A leader tries only once whether another one has faster links.
-        let is_stuck = |voter: &VoterProgress| {
-            voter.overdue_time > limits.stall * factor
-                || stall_count == 0 && voter.entries_wait_time > limits.stall * 2
-        };
-        if !self.has_contact(limits, now) {
-            Some(ResignReason::NoMajority)
-        } else if quorum.sync_time > limits.stall && quorum.voters.iter().any(is_faster) {
-            Some(ResignReason::SlowDisk)
-        } else if now - self.committed.1 > limits.stall / 2
-            && quorum.voters.iter().any(is_stuck)
-            && !quorum.is_majority(true, |voter| voter.is_responsive && !is_stuck(voter))
-        {
-            Some(ResignReason::StuckEntries)
-        } else {
-            let time_limit = limits.standstill + quorum.allowance(limits);
-            (now - self.acknowledged.1 > time_limit).then_some(ResignReason::StuckEntries)
+        if quorum.sync_time > limits.stall && quorum.voters.iter().any(is_faster) {
+            return Some(ResignReason::SlowDisk);
         }
+
+        // Heartbeats pass a link that drops large packets, but entries do not. Bytes that arrive
+        // slowly are progress, so a leader tries only once whether another one has faster links.
+        let overdue_time_max = limits.stall * (1 << stall_count.min(DOUBLINGS_MAX));
+        let is_stuck = |voter: &VoterProgress| {
+            let is_link_slow = voter.entries_wait_time > limits.stall * 2;
+            voter.overdue_time > overdue_time_max || (is_link_slow && stall_count == 0)
+        };
+        let do_links_block_commits = now - self.committed_at > limits.stall / 2
+            && quorum.voters.iter().any(is_stuck)
+            && !quorum.is_majority(true, |voter| voter.is_responsive && !is_stuck(voter));
+
+        // This longer limit covers all causes that the leader cannot see.
+        let stands_still = now - self.advanced_at > limits.standstill + quorum.allowance(limits);
+        (do_links_block_commits || stands_still).then_some(ResignReason::StuckEntries)
     }
 }

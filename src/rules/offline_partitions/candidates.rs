@@ -78,6 +78,12 @@ impl<'a> Candidates<'a> {
             let answer = answer(broker).filter(|_| is_running);
             let is_last_leader = last_leader == Some(broker);
             let has_new_directory = is_marked(partition, broker);
+            let can_answer = can_query
+                && is_running
+                && !answer.is_some_and(|answer| answer.is_unavailable(ctx.ticks));
+            // A log with a later epoch needs a second query, for the last epoch of the other one.
+            let needs_query =
+                || log.is_none_or(|log| logs().any(|other| log.epoch_to_query(other).is_some()));
             Candidate {
                 broker,
                 is_running,
@@ -95,10 +101,7 @@ impl<'a> Candidates<'a> {
                     .zip(log.and_then(|it| it.last_epoch))
                     .is_some_and(|(history, epoch)| history.is_clean_after(partition, epoch)),
                 log,
-                is_answer_expected: can_query
-                    && is_running
-                    && !answer.is_some_and(|it| it.is_unavailable(ctx.ticks))
-                    && log.is_none_or(|log| logs().any(|it| log.epoch_to_query(it).is_some())),
+                is_answer_expected: can_answer && needs_query(),
                 failure: answer.and_then(|it| Some(&*it.failure.as_ref()?.0.reason)),
                 last_sync: candidates
                     .history()
@@ -195,9 +198,12 @@ impl Candidate<'_> {
             if self.follows_last_leader && other.follows_last_leader {
                 return log.end_offset > other_log.end_offset;
             }
+            // A later epoch alone proves nothing: its records may never have been committed.
+            let is_later_epoch_valid =
+                self.follows_last_leader || log.has_committed_after(other_log);
             other.has_only_clean_successors
                 && log.last_epoch > other_log.last_epoch
-                && (self.follows_last_leader || log.has_committed_after(other_log))
+                && is_later_epoch_valid
         })
     }
 }

@@ -46,16 +46,18 @@ impl Candidates<'_> {
             // Only these replicas can have records that Kafka's choice had not flushed yet.
             let is_recent = replica.last_sync.ms_before_outage <= self.last_minute_ms();
             let saving_left = if is_recent || replica.is_complete { recovery_left } else { 0 };
-            let time_left = match replica.is_answer_expected {
-                true if replica.broker != choice.broker => {
-                    query_left.min(comparison_left.max(saving_left))
-                }
+            let is_choice = replica.broker == choice.broker;
+            let time_left = if !replica.is_answer_expected {
+                let may_bring_log = replica.can_return && replica.log.is_none();
+                if may_bring_log { saving_left.max(confirmation_left) } else { 0 }
+            } else if !is_choice {
+                // A replica that has returned within its limit gets the time for its answer.
+                query_left.min(comparison_left.max(saving_left))
+            } else if replica.log.is_none() && has_other_log {
                 // The log of Kafka's choice matters only if there is another one to compare.
-                true if replica.log.is_none() && has_other_log => choice_left,
-                false if replica.can_return && replica.log.is_none() => {
-                    saving_left.max(confirmation_left)
-                }
-                _ => 0,
+                choice_left
+            } else {
+                0
             };
             time_left.min(choice_left)
         };
