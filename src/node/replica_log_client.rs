@@ -3,13 +3,12 @@
 //! ListOffsets with the debugging replica id gives both ends of a log, but not the epoch of its last record. The epochs come
 //! from Fetch requests, which `rules/replica_logs/log_search.rs` chooses. No response contains records.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Result, ensure};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest, TopicName};
+use rustc_hash::{FxBuildHasher, FxHashMap};
 
 use crate::api::message_schemas::{FETCH_RESPONSE, LIST_OFFSETS_RESPONSE};
 use crate::client::broker_client::BrokerConnector;
@@ -121,7 +120,7 @@ async fn list_offsets(
         .with_topics(topics.collect());
     let response =
         send_checked(client, &LIST_OFFSETS_RESPONSE, LIST_OFFSETS_VERSION, &request).await?;
-    let mut results = BTreeMap::new();
+    let mut results = FxHashMap::with_capacity_and_hasher(queries.len(), FxBuildHasher);
     for topic in &response.topics {
         for it in &topic.partitions {
             let result =
@@ -129,12 +128,17 @@ async fn list_offsets(
             results.insert((topic.name.as_str(), it.partition_index), result);
         }
     }
-    let offset = |query: &LogQuery| match results.get(&(name(query), query.index)).copied() {
+    let offset = |topic, query: &LogQuery| match results.get(&(topic, query.index)).copied() {
         Some((None, (offset @ 0.., epoch))) => Ok((offset, (epoch >= 0).then_some(epoch))),
         Some((Some(error), _)) => Err(partition_error(error)),
         Some((None, _)) | None => Err(incomplete_response()),
     };
-    Ok(queries.iter().map(offset).collect())
+    let mut offsets = Vec::with_capacity(queries.len());
+    for queries in queries.chunk_by(|a, b| a.topic_id == b.topic_id) {
+        let topic = name(&queries[0]);
+        offsets.extend(queries.iter().map(|query| offset(topic, query)));
+    }
+    Ok(offsets)
 }
 
 /// One round of all open searches. Returns `false` if there are none.
@@ -162,7 +166,7 @@ async fn fetch_epochs(client: &mut KafkaClient, searches: &mut [Search]) -> Resu
     let response = send_checked(client, &FETCH_RESPONSE, FETCH_VERSION, &request).await?;
     ensure!(response.error_code == 0, "Fetch failed with error code {}", response.error_code);
     ensure!(response.throttle_time_ms == 0 || !response.responses.is_empty(), Throttled);
-    let mut results = BTreeMap::new();
+    let mut results = FxHashMap::with_capacity_and_hasher(open_searches.len(), FxBuildHasher);
     for topic in &response.responses {
         for it in &topic.partitions {
             let diverging_epoch = DivergingEpoch {

@@ -1,7 +1,6 @@
 //! Keeps the active controller informed about the logs of partitions without a leader (`rules/replica_logs.rs`). It sends
 //! no request while all partitions have leaders. Each broker is asked on its own, so a silent one delays no other.
 
-use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +30,7 @@ const PARTITIONS_PER_REQUEST_MAX: usize = 5_000;
 const CONNECTIONS_PER_BROKER_MAX: usize = 8;
 /// The shortest pause between two searches for due queries.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
-/// The same for searches of the metadata log.
+/// The shortest pause between two searches of the metadata log.
 const HISTORY_INTERVAL: Duration = Duration::from_millis(250);
 /// A pause is at least this many times as long as the search before it.
 const PAUSE_FACTOR: u32 = 4;
@@ -84,9 +83,9 @@ impl ReplicaLogQueries {
             if let Some(state) = self.state_with_offline_partitions() {
                 let (image, now) = (state.image.clone(), self.clock.ticks());
                 let logs = Arc::clone(&self.logs.borrow());
-                let search = spawn_blocking(move || logs.due_queries(&image, now));
+                let busy_brokers = open_part_counts.keys().copied().collect();
+let search = spawn_blocking(move || logs.due_queries_except(&image, &busy_brokers, now));
                 for (broker, queries) in search.await.unwrap_or_default() {
-                    let Entry::Vacant(entry) = open_part_counts.entry(broker) else { continue };
                     let mut parts = Vec::new();
                     for part in queries.chunks(PARTITIONS_PER_REQUEST_MAX) {
                         let image = state.image.clone();
@@ -94,7 +93,7 @@ impl ReplicaLogQueries {
                             self.query_broker(&connections, image, broker, part.to_vec()).boxed(),
                         );
                     }
-                    entry.insert(parts.len());
+                    open_part_counts.insert(broker, parts.len());
                     attempts.push(
                         stream::iter(parts).buffer_unordered(CONNECTIONS_PER_BROKER_MAX).boxed(),
                     );
@@ -115,7 +114,8 @@ impl ReplicaLogQueries {
                         "cannot ask a broker for all logs at once; offline partitions may be elected without a comparison"
                     );
                 }
-                self.store(result).await;
+                let is_last_part = open_part_counts.get(&result.1) == Some(&0);
+self.store(result, is_last_part).await;
             }
             open_part_counts.retain(|_, count| *count > 0);
             tokio::time::sleep_until(next_search).await;
@@ -137,11 +137,13 @@ impl ReplicaLogQueries {
         (image, id, queries.into_iter().zip(answers).collect())
     }
 
-    async fn store(&self, (image, broker, results): BrokerResult) {
+    async fn store(&self, (image, broker, results): BrokerResult, is_last_part: bool) {
         let (mut logs, now) = (ReplicaLogs::clone(&self.logs.borrow()), self.clock.ticks());
         let task = spawn_blocking(move || {
             let was_unavailable = logs.unavailability(broker).is_some();
-            (logs.add_results(&image, broker, results, now), was_unavailable, logs)
+            let has_changed = if is_last_part {
+logs.add_results(&image, broker, results, now) } else { logs.add_partial_results(&image, broker, results, now) };
+(has_changed, was_unavailable, logs)
         });
         let Ok((has_changed, was_unavailable, mut logs)) = task.await else { return };
         if let Some(reason) = logs.unavailability(broker).filter(|_| !was_unavailable) {

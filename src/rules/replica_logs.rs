@@ -6,12 +6,14 @@
 
 pub(crate) mod isr_history;
 pub(crate) mod log_search;
+mod partition_map;
 mod replica_log;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use self::isr_history::IsrHistory;
+use self::partition_map::PartitionMap;
 pub(crate) use self::replica_log::ReplicaLog;
 use super::leader_eligibility::is_online;
 use crate::ids::{BrokerEpoch, BrokerId, Epoch, PartitionIndex, TopicId, directory};
@@ -82,33 +84,45 @@ pub struct ReplicaLogs {
     pub(crate) history: Arc<IsrHistory>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct BrokerAnswers {
     broker_epoch: BrokerEpoch,
     /// When the queries that have failed are repeated.
     retry_at: Ticks,
     /// Why the broker cannot be queried for some partition.
     unavailability: Option<Arc<str>>,
-    /// Each response leads to a copy of this map, while elections and the health still read earlier ones. All share the unchanged answers.
-    partitions: BTreeMap<PartitionKey, Arc<StoredAnswer>>,
+    partitions: PartitionMap<StoredAnswer>,
 }
 
 /// What one process of a broker has answered for one partition.
 #[derive(Clone, Debug)]
 pub(crate) struct StoredAnswer {
     leader_epoch: Epoch,
-    pub(crate) log: Option<ReplicaLog>,
-    /// The last answer of an earlier process.
-    earlier_log: Option<Box<ReplicaLog>>,
+    last_log: Option<ReplicaLog>,
+    /// Whether that log is from an earlier process of the broker.
+    is_from_earlier_process: bool,
     /// Why the last query has failed, and since when queries have failed.
-    pub(crate) failure: Option<(QueryFailure, Ticks)>,
+    pub(crate) failure: Option<Box<(QueryFailure, Ticks)>>,
     pub(crate) first_result_at: Ticks,
 }
 
 impl ReplicaLogs {
     /// The queries that are due, by broker: for the running replicas of partitions with several replicas and no leader.
     pub fn due_queries(&self, image: &Image, now: Ticks) -> BTreeMap<BrokerId, Vec<LogQuery>> {
+        self.due_queries_except(image, &BTreeSet::new(), now)
+    }
+
+    /// The queries that are due, without those for brokers that are being asked already.
+    pub(crate) fn due_queries_except(
+        &self,
+        image: &Image,
+        busy_brokers: &BTreeSet<BrokerId>,
+        now: Ticks,
+    ) -> BTreeMap<BrokerId, Vec<LogQuery>> {
         let mut queries: BTreeMap<BrokerId, Vec<LogQuery>> = BTreeMap::new();
+        if image.brokers().all(|broker| !broker.is_active() || busy_brokers.contains(&broker.id)) {
+            return queries;
+        }
         let offline_partitions = image.partitions().filter(|view| view.leader().is_none());
         for view in offline_partitions.take(image.counts().leaderless) {
             if view.replica_count() == 1 {
@@ -117,9 +131,9 @@ impl ReplicaLogs {
             let (key, leader_epoch) = ((view.topic_id(), view.index()), view.leader_epoch());
             let last_log = |id: &BrokerId| self.last_log(*id, key, leader_epoch);
             let logs: Vec<_> = view.replicas().iter().filter_map(last_log).collect();
-            for id in running_replicas(view) {
+            for id in running_replicas(view).filter(|id| !busy_brokers.contains(id)) {
                 let answer = self.find(image, id, key, leader_epoch);
-                let log = answer.and_then(|it| it.log.as_ref());
+                let log = answer.and_then(StoredAnswer::log);
                 let compared_epoch =
                     log.and_then(|log| logs.iter().find_map(|it| log.epoch_to_query(it)));
                 let must_pause = answer.is_some_and(|it| it.failure.is_some())
@@ -176,44 +190,43 @@ impl ReplicaLogs {
         results: impl IntoIterator<Item = (LogQuery, QueryResult)>,
         now: Ticks,
     ) -> bool {
-        let Some(broker_epoch) = image.broker(broker).map(|broker| broker.epoch) else {
-            return false;
-        };
-        let earlier = self.brokers.remove(&broker);
-        let has_restarted = earlier.as_ref().is_some_and(|old| old.broker_epoch != broker_epoch);
-        let mut partitions =
-            earlier.map(|old| Arc::unwrap_or_clone(old).partitions).unwrap_or_default();
-        partitions.retain(|(topic_id, index), stored| {
-            if has_restarted {
-                let stored = Arc::make_mut(stored);
-                stored.earlier_log =
-                    stored.log.take().map(Box::new).or_else(|| stored.earlier_log.take());
-                stored.failure = None;
-            }
-            let partition = image.partition(*topic_id, *index);
-            partition.is_some_and(|view| view.leader_epoch() == stored.leader_epoch)
-        });
+        if let Some(answers) = self.brokers.get_mut(&broker) {
+            Arc::make_mut(answers).remove_outdated(image);
+        }
+        let has_changed = self.add_partial_results(image, broker, results, now);
+        if let Some(answers) = self.brokers.get_mut(&broker) {
+            Arc::make_mut(answers).summarize_failures(now);
+        }
+        has_changed
+    }
+
+    /// Stores results while further queries to this broker are open. It does not visit the other
+    /// answers, of which there can be a million; [`Self::add_results`] does so for the last part.
+    pub(crate) fn add_partial_results(
+        &mut self,
+        image: &Image,
+        broker: BrokerId,
+        results: impl IntoIterator<Item = (LogQuery, QueryResult)>,
+        now: Ticks,
+    ) -> bool {
+        let Some(registration) = image.broker(broker) else { return false };
+        let answers = Arc::make_mut(self.brokers.entry(broker).or_default());
+        if answers.broker_epoch != registration.epoch {
+            answers.note_restart(registration.epoch);
+        }
         let mut has_changed = false;
         for (query, result) in results {
-            let stored = partitions.entry((query.topic_id, query.index)).or_insert_with(|| {
-                Arc::new(StoredAnswer {
-                    leader_epoch: query.leader_epoch,
-                    log: None,
-                    earlier_log: None,
-                    failure: None,
-                    first_result_at: now,
-                })
-            });
-            has_changed |= Arc::make_mut(stored).update(result, now);
+            let unanswered = || StoredAnswer::new(query.leader_epoch, now);
+            let stored =
+                answers.partitions.get_or_insert_with((query.topic_id, query.index), unanswered);
+            if stored.leader_epoch != query.leader_epoch {
+                *stored = unanswered();
+            }
+            has_changed |= stored.update(result, now);
+            if answers.unavailability.is_none() {
+                answers.unavailability = stored.unavailability(now);
+            }
         }
-        let failures = partitions.values().filter_map(|stored| stored.failure.as_ref());
-        let retry_ms = failures.map(|(_, since)| now.ms_since(*since) / 4).min().unwrap_or(0);
-        let retry_at = now.plus_ms(retry_ms.clamp(RETRY_MS_MIN, RETRY_MS_MAX));
-        let unavailable = partitions.values().find(|stored| stored.is_unavailable(now));
-        let unavailability =
-            unavailable.and_then(|it| Some(Arc::clone(&it.failure.as_ref()?.0.reason)));
-        let answers = BrokerAnswers { broker_epoch, retry_at, unavailability, partitions };
-        self.brokers.insert(broker, Arc::new(answers));
         has_changed
     }
 
@@ -234,11 +247,8 @@ impl ReplicaLogs {
         key: PartitionKey,
         epoch: Epoch,
     ) -> Option<&ReplicaLog> {
-        let stored = self.brokers.get(&broker)?.partitions.get(&key)?;
-        stored
-            .log
-            .as_ref()
-            .or(stored.earlier_log.as_deref())
+        let stored = self.brokers.get(&broker)?.partitions.get(key)?;
+        stored.last_log.as_ref()
             .filter(|_| stored.leader_epoch == epoch)
     }
 
@@ -251,10 +261,10 @@ impl ReplicaLogs {
         leader_epoch: Epoch,
     ) -> Option<&StoredAnswer> {
         let answers = self.brokers.get(&broker)?;
-        let stored = answers.partitions.get(&key)?;
+        let stored = answers.partitions.get(key)?;
         let is_current = stored.leader_epoch == leader_epoch
             && image.broker(broker)?.epoch == answers.broker_epoch;
-        is_current.then_some(stored.as_ref())
+        is_current.then_some(stored)
     }
 }
 
@@ -279,10 +289,59 @@ impl QueryFailure {
     }
 }
 
+impl BrokerAnswers {
+    /// The logs remain as the last known ones, but the new process has neither answered nor failed.
+    fn note_restart(&mut self, broker_epoch: BrokerEpoch) {
+        (self.broker_epoch, self.unavailability) = (broker_epoch, None);
+        for (key, _) in self.partitions.clone().iter() {
+            if let Some(stored) = self.partitions.get_mut(key) {
+                (stored.is_from_earlier_process, stored.failure) = (true, None);
+            }
+        }
+    }
+
+    fn remove_outdated(&mut self, image: &Image) {
+        for ((topic_id, index), stored) in self.partitions.clone().iter() {
+            let leader_epoch = image.partition(topic_id, index).map(|view| view.leader_epoch());
+            if leader_epoch != Some(stored.leader_epoch) {
+                self.partitions.remove((topic_id, index));
+            }
+        }
+    }
+
+    fn summarize_failures(&mut self, now: Ticks) {
+        let answers = || self.partitions.iter().map(|(_, stored)| stored);
+        let failures = answers().filter_map(|stored| stored.failure.as_deref());
+        let retry_ms = failures.map(|(_, since)| now.ms_since(*since) / 4).min().unwrap_or(0);
+        self.retry_at = now.plus_ms(retry_ms.clamp(RETRY_MS_MIN, RETRY_MS_MAX));
+        self.unavailability = answers().find_map(|stored| stored.unavailability(now));
+    }
+}
+
 impl StoredAnswer {
+    fn new(leader_epoch: Epoch, now: Ticks) -> Self {
+        Self {
+            leader_epoch,
+            last_log: None,
+            is_from_earlier_process: false,
+            failure: None,
+            first_result_at: now,
+        }
+    }
+
+    /// The log, if this process has reported it.
+    pub(crate) fn log(&self) -> Option<&ReplicaLog> {
+        self.last_log.as_ref().filter(|_| !self.is_from_earlier_process)
+    }
+
+    fn unavailability(&self, now: Ticks) -> Option<Arc<str>> {
+        let (failure, _) = self.failure.as_deref().filter(|_| self.is_unavailable(now))?;
+        Some(Arc::clone(&failure.reason))
+    }
+
     /// Whether no election waits for further answers: the query is refused, or has failed for [`ANSWER_WAIT_MS`].
     pub(crate) fn is_unavailable(&self, now: Ticks) -> bool {
-        self.failure.as_ref().is_some_and(|(failure, since)| {
+        self.failure.as_deref().is_some_and(|(failure, since)| {
             failure.is_refused || now.ms_since(*since) >= ANSWER_WAIT_MS
         })
     }
@@ -292,15 +351,15 @@ impl StoredAnswer {
         let earlier_failure = self.failure.take();
         match result {
             Ok(mut log) => {
-                if let Some(previous) = &self.log {
+                if let Some(previous) = self.log() {
                     log.keep_earlier_epochs(previous);
                 }
-                self.log = Some(log);
+                (self.last_log, self.is_from_earlier_process) = (Some(log), false);
                 true
             }
             Err(failure) => {
                 let has_changed = earlier_failure.as_ref().is_none_or(|it| it.0 != failure);
-                self.failure = Some((failure, earlier_failure.map_or(now, |it| it.1)));
+                self.failure = Some(Box::new((failure, earlier_failure.map_or(now, |it| it.1))));
                 has_changed
             }
         }
@@ -313,8 +372,8 @@ mod tests {
     use crate::rules::test_cluster::{TestCluster, topic_id};
 
     #[test]
-    fn later_response_keeps_compared_epochs_and_copies_no_other_answer() {
-        let image = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2], &[1, 2]]).image;
+    fn later_response_keeps_compared_epochs_and_copies_no_other_group() {
+        let image = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2][..]; 33]).image;
         let (broker, topic_id) = (BrokerId(1), topic_id("a"));
         let add_answer = |logs: &mut ReplicaLogs, index, epoch| {
             let query = LogQuery { topic_id, index, leader_epoch: 0, compared_epoch: Some(epoch) };
@@ -322,7 +381,7 @@ mod tests {
             logs.add_answers(&image, broker, [(query, answer)], Ticks(0));
         };
         let mut before = ReplicaLogs::default();
-        add_answer(&mut before, 0, 3);
+        add_answer(&mut before, 32, 3);
         add_answer(&mut before, 1, 3);
         let mut after = before.clone();
         add_answer(&mut after, 1, 5);
@@ -330,8 +389,23 @@ mod tests {
 
         let logs_of =
             |index| [&before, &after].map(|it| it.last_log(broker, (topic_id, index), 0).unwrap());
-        assert!(std::ptr::eq(logs_of(0)[0], logs_of(0)[1]));
+        assert!(std::ptr::eq(logs_of(32)[0], logs_of(32)[1]));
         let epochs = logs_of(1).map(|log| Vec::from_iter(log.earlier_epochs.iter().map(|it| it.0)));
         assert_eq!(epochs, [vec![3], vec![3, 5]]);
+    }
+
+    #[test]
+    fn partial_result_replaces_an_outdated_answer_and_shows_a_refusal_at_once() {
+        let image = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2]]).image;
+        let (broker, key) = (BrokerId(1), (topic_id("a"), 0));
+        let query = LogQuery { topic_id: key.0, index: 0, leader_epoch: 0, compared_epoch: None };
+        let mut logs = ReplicaLogs::default();
+        logs.add_partial_results(&image, broker, [(query, Ok(ReplicaLog::default()))], Ticks(0));
+        assert!(logs.last_log(broker, key, 0).is_some());
+
+        let refusal = (LogQuery { leader_epoch: 2, ..query }, Err(QueryFailure::refused("no")));
+        logs.add_partial_results(&image, broker, [refusal], Ticks(0));
+        assert_eq!([0, 2].map(|epoch| logs.last_log(broker, key, epoch)), [None, None]);
+        assert_eq!(logs.unavailability(broker), Some("no"));
     }
 }

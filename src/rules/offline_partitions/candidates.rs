@@ -65,7 +65,7 @@ impl<'a> Candidates<'a> {
             last_leader(partition).or_else(|| candidates.history()?.last_leader(partition));
         let answer = |broker| candidates.answer(broker).filter(|_| can_query);
         let log = |broker| match is_running(broker) {
-            true => answer(broker)?.log.as_ref(),
+            true => answer(broker)?.log(),
             false if last_leader == Some(broker) || is_marked(partition, broker) => {
                 let key = (partition.topic_id, partition.index);
                 ctx.soft_state.replica_logs.as_ref()?.last_log(broker, key, partition.leader_epoch)

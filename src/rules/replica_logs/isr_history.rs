@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::PartitionKey;
+use imbl::OrdMap;
+
+use super::partition_map::PartitionMap;
 use crate::ids::{
     BrokerEpoch, BrokerId, ConfigKind, ConfigResource, Epoch, Millis, NO_BROKER, Offset, Stamp,
 };
@@ -22,8 +24,9 @@ const SLICE_MS_MAX: i64 = 2_000;
 /// The history of the partitions that have no leader in one image. Its size is bounded by the records that it is given.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct IsrHistory {
-    /// A clone shares them until a record changes one.
-    partitions: Arc<BTreeMap<PartitionKey, PartitionHistory>>,
+    partitions: PartitionMap<PartitionHistory>,
+    /// The times of the batches, by their first offsets. The partitions store only offsets.
+    times: OrdMap<Offset, BatchTime>,
     /// The records that fence (`false`) and unfence (`true`) each broker.
     fence_changes: BTreeMap<BrokerId, Vec<(Stamp, bool)>>,
     /// The records that unfence any broker.
@@ -49,12 +52,12 @@ struct PartitionHistory {
     epoch_count: Epoch,
     /// That number after the last unclean election.
     unclean_epoch_count: Epoch,
-    replicas: Vec<(BrokerId, IsrMembership)>,
-    leader_loss: Option<Moment>,
+    replicas: Box<[(BrokerId, IsrMembership)]>,
+    leader_loss: Option<Offset>,
     /// The last change of the replicas that can lead without an unclean election.
-    last_isr_change: Option<Stamp>,
+    last_isr_change: Option<Offset>,
     /// The last known leader and the ELR, as the changes of the partition have left them. A ClearElrRecord erases both.
-    last_known_elr: Vec<BrokerId>,
+    last_known_leader: Option<BrokerId>,
     is_elr_empty: bool,
 }
 
@@ -63,18 +66,18 @@ enum IsrMembership {
     /// No record so far has an ISR.
     Unknown,
     InSync,
-    Left(Moment),
+    Left { offset: Offset, epoch_count: Epoch },
     /// The first record with an ISR lacks the replica.
-    LeftAtOrBefore(Moment),
+    LeftAtOrBefore(Offset),
     /// It has not been in sync since it was added.
     Never,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Moment {
-    stamp: Stamp,
+#[derive(Clone, Copy, Debug, Default)]
+struct BatchTime {
+    time: Millis,
+    /// [`IsrHistory::active_ms`] at this batch.
     active_ms: i64,
-    epoch_count: Epoch,
 }
 
 /// When a replica was last in sync. The default stands for a replica of which nothing is known.
@@ -94,28 +97,32 @@ impl IsrHistory {
     /// An empty history of the offline partitions of this image, which takes the batches from this offset on.
     pub(crate) fn new(image: &Image, start_offset: Offset) -> Self {
         let offline_partitions = image.partitions().filter(|view| view.leader().is_none());
+        let mut times = OrdMap::new();
+        for broker in image.brokers().filter(|it| it.fenced && it.stamp.offset < start_offset) {
+            times.insert(broker.stamp.offset, BatchTime { time: broker.stamp.time, active_ms: 0 });
+        }
         let initial_state = |id: BrokerId| match image.broker(id) {
             Some(broker) if broker.fenced && broker.stamp.offset < start_offset => {
-                let moment = Moment { stamp: broker.stamp, active_ms: 0, epoch_count: 0 };
-                IsrMembership::LeftAtOrBefore(moment)
+IsrMembership::LeftAtOrBefore(broker.stamp.offset)
             }
             _ => IsrMembership::Unknown,
         };
-        let partitions = offline_partitions.take(image.counts().leaderless).map(|view| {
-            let history = PartitionHistory {
+        let mut partitions = PartitionMap::default();
+        for view in offline_partitions.take(image.counts().leaderless) {
+            let history = || PartitionHistory {
                 leader_epoch: view.leader_epoch(),
                 epoch_count: 0,
                 unclean_epoch_count: 0,
                 replicas: view.replicas().iter().map(|id| (*id, initial_state(*id))).collect(),
                 leader_loss: None,
                 last_isr_change: None,
-                last_known_elr: Vec::new(),
+                last_known_leader: None,
                 is_elr_empty: false,
             };
-            ((view.topic_id(), view.index()), history)
-        });
+partitions.get_or_insert_with((view.topic_id(), view.index()), history);
+}
         Self {
-            partitions: Arc::new(partitions.collect()),
+            partitions, times,
             end_offset: start_offset,
             ..Self::default()
         }
@@ -125,7 +132,7 @@ impl IsrHistory {
     pub(crate) fn covers(&self, image: &Image) -> bool {
         let offline_partitions = image.partitions().filter(|view| view.leader().is_none());
         offline_partitions.take(image.counts().leaderless).all(|view| {
-            self.partitions.get(&(view.topic_id(), view.index())).is_some_and(|history| {
+            self.partitions.get((view.topic_id(), view.index())).is_some_and(|history| {
                 history.leader_epoch == view.leader_epoch()
                     && view.replicas().iter().all(|id| history.state(*id).is_some())
             })
@@ -155,6 +162,10 @@ impl IsrHistory {
         for (offset, record) in (batch.base_offset()..).zip(records.iter().flatten()) {
             is_relevant |= self.add_record(record, Stamp { offset, time: batch.time() });
         }
+        if is_relevant {
+            let time = BatchTime { time: batch.time(), active_ms: self.active_ms };
+            self.times.insert(batch.base_offset(), time);
+        }
         is_relevant
     }
 
@@ -166,22 +177,25 @@ impl IsrHistory {
     /// When this replica was last in sync.
     pub(crate) fn last_sync(&self, partition: &Partition, broker: BrokerId) -> LastSync {
         let Some(history) = self.find(partition) else { return LastSync::default() };
-        let outage_ms = history.leader_loss.map_or(0, |loss| loss.active_ms);
-        let left = |moment: Moment| LastSync {
-            ms_before_outage: (outage_ms - moment.active_ms).max(0),
-            epoch: None,
-            left_at: Some(moment.stamp.time),
-            was_fenced: matches!(self.next_fence_change(broker, moment.stamp), Some((_, false))),
+        let outage_ms = history.leader_loss.map_or(0, |offset| self.time_at(offset).active_ms);
+        let left = |offset: Offset| {
+            let BatchTime { time, active_ms } = self.time_at(offset);
+            LastSync {
+                ms_before_outage: (outage_ms - active_ms).max(0),
+                epoch: None,
+                left_at: Some(time),
+                was_fenced: matches!(self.next_fence_change(broker, offset), Some((_, false))),
+            }
         };
         match history.state(broker) {
             // Without ELR the last leader stays in the ISR.
             _ if partition.isr.contains(&broker) => LastSync::default(),
             None | Some(IsrMembership::InSync) => LastSync::default(),
-            Some(IsrMembership::Left(moment)) => {
-                let epoch = history.leader_epoch - (history.epoch_count - moment.epoch_count);
-                LastSync { epoch: Some(epoch), ..left(moment) }
+            Some(IsrMembership::Left { offset, epoch_count }) => {
+                let epoch = history.leader_epoch - (history.epoch_count - epoch_count);
+                LastSync { epoch: Some(epoch), ..left(offset) }
             }
-            Some(IsrMembership::LeftAtOrBefore(moment)) => left(moment),
+            Some(IsrMembership::LeftAtOrBefore(offset)) => left(offset),
             Some(IsrMembership::Unknown) => {
                 LastSync { ms_before_outage: outage_ms, ..LastSync::default() }
             }
@@ -193,7 +207,7 @@ impl IsrHistory {
 
     /// The offset of the record that took the leader away.
     pub(crate) fn leader_lost_at(&self, partition: &Partition) -> Option<Offset> {
-        Some(self.find(partition)?.leader_loss?.stamp.offset)
+        self.find(partition)?.leader_loss
     }
 
     /// Whether the process that this broker had when the partition lost its leader was seen to end on a running host.
@@ -218,7 +232,7 @@ impl IsrHistory {
     /// The last leader that Kafka would elect if no change of `min.insync.replicas` had erased it.
     pub(crate) fn last_leader(&self, partition: &Partition) -> Option<BrokerId> {
         let history = self.find(partition).filter(|it| it.is_elr_empty)?;
-        history.last_known_elr.first().copied()
+        history.last_known_leader
     }
 
     /// When this broker first ran after the last change of the partition's ISR or ELR. `None` unless the history includes
@@ -231,7 +245,7 @@ impl IsrHistory {
     ) -> Option<Millis> {
         let change = self.last_isr_change(partition)?;
         let unfencing =
-            self.next_fence_change(broker, change).filter(|(_, is_unfenced)| *is_unfenced);
+            self.next_fence_change(broker, change.offset).filter(|(_, is_unfenced)| *is_unfenced);
         (known_offset < self.end_offset).then(|| unfencing.map_or(change, |it| it.0).time)
     }
 
@@ -257,7 +271,8 @@ impl IsrHistory {
 
     /// The last change of the replicas that can lead without an unclean election.
     fn last_isr_change(&self, partition: &Partition) -> Option<Stamp> {
-        self.find(partition)?.last_isr_change
+        let offset = self.find(partition)?.last_isr_change?;
+        Some(Stamp { offset, time: self.time_at(offset).time })
     }
 
     fn add_config(&mut self, record: &ConfigRecord, offset: Offset) {
@@ -273,27 +288,28 @@ impl IsrHistory {
         }
     }
 
-    fn next_fence_change(&self, broker: BrokerId, after: Stamp) -> Option<(Stamp, bool)> {
+    fn next_fence_change(&self, broker: BrokerId, after: Offset) -> Option<(Stamp, bool)> {
         let changes = self.fence_changes.get(&broker)?;
-        changes.get(changes.partition_point(|(stamp, _)| stamp.offset < after.offset)).copied()
+        changes.get(changes.partition_point(|(stamp, _)| stamp.offset < after)).copied()
     }
 
     fn find(&self, partition: &Partition) -> Option<&PartitionHistory> {
-        let history = self.partitions.get(&(partition.topic_id, partition.index));
+        let history = self.partitions.get((partition.topic_id, partition.index));
         history.filter(|it| it.leader_epoch == partition.leader_epoch)
     }
 
-    fn find_mut(&mut self, key: PartitionKey) -> Option<&mut PartitionHistory> {
-        self.partitions.get(&key)?;
-        Arc::make_mut(&mut self.partitions).get_mut(&key)
+    /// The time of an offset that a partition stores.
+    fn time_at(&self, offset: Offset) -> BatchTime {
+        let batch = self.times.get_prev(&offset);
+        debug_assert!(batch.is_some(), "the history has the time of offset {offset}");
+        batch.map_or_else(BatchTime::default, |(_, time)| *time)
     }
 
     fn add_record(&mut self, record: &Record, stamp: Stamp) -> bool {
-        let active_ms = self.active_ms;
         match record {
             Record::Partition(created) => {
                 let key = (created.topic_id, created.partition_id);
-                let Some(history) = self.find_mut(key) else { return false };
+                let Some(history) = self.partitions.get_mut(key) else { return false };
                 for (replica, state) in &mut history.replicas {
                     let is_in_sync = created.isr.contains(replica);
                     *state = if is_in_sync { IsrMembership::InSync } else { IsrMembership::Never };
@@ -301,8 +317,8 @@ impl IsrHistory {
             }
             Record::PartitionChange(change) => {
                 let key = (change.topic_id, change.partition_id);
-                let Some(history) = self.find_mut(key) else { return false };
-                history.add_change(change, stamp, active_ms);
+                let Some(history) = self.partitions.get_mut(key) else { return false };
+                history.add_change(change, stamp.offset);
             }
             Record::RegisterBroker(it) => {
                 self.processes.entry((it.broker_id, it.broker_epoch)).or_insert(stamp.offset);
@@ -326,22 +342,22 @@ impl PartitionHistory {
         self.replicas.iter().find(|(replica, _)| *replica == broker).map(|(_, state)| *state)
     }
 
-    fn add_change(&mut self, change: &PartitionChangeRecord, stamp: Stamp, active_ms: i64) {
-        let moment = Moment { stamp, active_ms, epoch_count: self.epoch_count };
+    fn add_change(&mut self, change: &PartitionChangeRecord, offset: Offset) {
+        let epoch_count = self.epoch_count;
         for (replica, state) in &mut self.replicas {
             let is_listed = |list: &Option<Vec<BrokerId>>| Some(list.as_ref()?.contains(replica));
             *state = match (*state, is_listed(&change.isr)) {
                 (_, Some(true)) => IsrMembership::InSync,
-                (IsrMembership::InSync, Some(false)) => IsrMembership::Left(moment),
+                (IsrMembership::InSync, Some(false)) => IsrMembership::Left { offset, epoch_count },
                 (IsrMembership::Unknown, _) if is_listed(&change.adding_replicas) == Some(true) => {
                     IsrMembership::Never
                 }
-                (IsrMembership::Unknown, Some(false)) => IsrMembership::LeftAtOrBefore(moment),
+                (IsrMembership::Unknown, Some(false)) => IsrMembership::LeftAtOrBefore(offset),
                 (state, _) => state,
             };
         }
         if let Some(last_known_elr) = &change.last_known_elr {
-            self.last_known_elr.clone_from(last_known_elr);
+            self.last_known_leader = last_known_elr.first().copied();
         }
         if let Some(elr) = &change.eligible_leader_replicas {
             self.is_elr_empty = elr.is_empty();
@@ -352,14 +368,14 @@ impl PartitionHistory {
                 self.unclean_epoch_count = self.epoch_count;
             }
             let is_offline = change.leader == NO_BROKER.0;
-            self.leader_loss = is_offline.then(|| self.leader_loss.unwrap_or(moment));
+            self.leader_loss = is_offline.then(|| self.leader_loss.unwrap_or(offset));
         }
         if change.leader != NO_LEADER_CHANGE
             || change.isr.is_some()
             || change.eligible_leader_replicas.is_some()
             || change.leader_recovery_state >= 0
         {
-            self.last_isr_change = Some(stamp);
+            self.last_isr_change = Some(offset);
         }
     }
 }
