@@ -7,6 +7,7 @@
 //! [`supported_keys::TABLE`] lists the keys.
 
 pub mod split_combined_mode;
+mod added_settings;
 mod formation_checks;
 pub mod jaas;
 pub mod jaas_file;
@@ -36,6 +37,7 @@ use std::sync::Arc;
 
 use crate::ids::{BrokerId, Endpoint, Secret, Uuid, Voter};
 use crate::metrics::AuthorizerMetrics;
+pub(crate) use added_settings::LOG_COMPARISON_KEY;
 use listener_security::ListenerSecurityKeys;
 use listeners::{HttpListener, ProtocolMap, join};
 pub use properties::parse_properties;
@@ -272,39 +274,7 @@ pub const ANONYMOUS: &str = "User:ANONYMOUS";
 /// Kafka's default segment size for the topics of the coordinators.
 const SEGMENT_BYTES: i32 = 100 * 1024 * 1024;
 
-/// The key that turns off YAKt's rules for partitions without a complete replica.
-pub(crate) const LOG_COMPARISON_KEY: &str = "yakt.log.comparison.enable";
-/// The key that limits how long such a partition waits for a replica that is down.
-const LOG_COMPARISON_WAIT_KEY: &str = "yakt.log.comparison.wait.ms";
-/// Its default is the time limit of an unclean recovery in KIP-966.
-const LOG_COMPARISON_WAIT_MS: i64 = 300_000;
-
-const APPEND_LINGER_KEY: &str = "controller.quorum.append.linger.ms";
-/// Kafka counts its 25 ms from the first request, and YAKt from the last batch. At 100 requests a second that is 10 ms earlier.
-const APPEND_LINGER_MS: i64 = 35;
-
 impl Settings {
-    /// `yakt.log.comparison.wait.ms`; `None` if the wait has no limit.
-    pub(crate) fn log_comparison_wait_ms(&self) -> Option<i64> {
-        let given = self.given.get(LOG_COMPARISON_WAIT_KEY).and_then(|it| it.trim().parse().ok());
-        Some(given.unwrap_or(LOG_COMPARISON_WAIT_MS)).filter(|ms| *ms >= 0)
-    }
-
-    /// `controller.quorum.append.linger.ms`.
-    pub(crate) fn append_linger_ms(&self) -> i64 {
-        self.given
-            .get(APPEND_LINGER_KEY)
-            .and_then(|it| it.trim().parse().ok())
-            .unwrap_or(APPEND_LINGER_MS)
-    }
-
-    /// `yakt.log.comparison.enable`: whether elections consider lost directories and compare logs. If not, they are Kafka's.
-    pub(crate) fn compares_logs(&self) -> bool {
-        self.given
-            .get(LOG_COMPARISON_KEY)
-            .is_none_or(|value| !value.trim().eq_ignore_ascii_case("false"))
-    }
-
     /// Whether the first controller listener authenticates its clients. Where it does not, brokers and other controllers are
     /// [`ANONYMOUS`], and Kafka accepts none of them unless `super.users` has that.
     pub fn authenticates(&self) -> bool {

@@ -85,7 +85,7 @@ impl ControllerLoop {
         let loop_metrics = ControllerMetrics::new(Arc::default(), Arc::clone(&clock));
         (
             Self {
-                linger: AppendLinger::new(controller.settings().append_linger_ms()),
+                linger: AppendLinger::new(controller.settings().added().append_linger_ms),
                 controller,
                 clock,
                 is_clock_reliable: Box::new(|| false),

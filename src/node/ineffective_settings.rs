@@ -161,5 +161,5 @@ async fn check_login_at_brokers(
     let text = format!(
         "logs cannot be compared after an outage, because a broker cannot be asked: {error}"
     );
-    settings.compares_logs().then_some((FindingKind::Note, text.into()))
+    settings.added().compares_logs.then_some((FindingKind::Note, text.into()))
 }

@@ -61,7 +61,7 @@ impl ReplicaLogQueries {
         observations: &Arc<NodeObservations>,
     ) -> Option<(Self, watch::Receiver<Arc<ReplicaLogs>>)> {
         let connector =
-            BrokerConnector::from_settings(settings).filter(|_| settings.compares_logs())?;
+            BrokerConnector::from_settings(settings).filter(|_| settings.added().compares_logs)?;
         let (logs, receiver) = watch::channel(Arc::default());
         let (clock, observations) = (Arc::clone(clock), Arc::clone(observations));
         Some((Self { connector, published, clock, observations, logs }, receiver))

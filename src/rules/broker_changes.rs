@@ -223,8 +223,8 @@ impl BrokerChangePlan {
         is_clean: bool,
     ) -> Self {
         let (broker, epoch) = (record.broker_id, record.broker_epoch);
-        let tracks_shutdowns = ctx.image.features().elr_enabled() || ctx.settings.compares_logs();
-        let previous = ctx.image.broker(broker).filter(|_| ctx.settings.compares_logs());
+        let tracks_shutdowns = ctx.image.features().elr_enabled() || ctx.settings.added().compares_logs;
+        let previous = ctx.image.broker(broker).filter(|_| ctx.settings.added().compares_logs);
         let directories = previous
             .map_or_else(Vec::new, |it| replaced_directories(&it.log_dirs, &record.log_dirs));
         let is_unclean = tracks_shutdowns && !is_clean;
@@ -343,7 +343,7 @@ impl BrokerChangePlan {
                 change.recovering = true;
             } else if partition.leader == Some(self.broker)
                 && change.election != Election::Unclean
-                && ctx.settings.compares_logs()
+                && ctx.settings.added().compares_logs
             {
                 // A leader is complete, but it reports the end of its recovery only when a follower joins its ISR.
                 change.recovering = false;

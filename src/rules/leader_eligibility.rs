@@ -65,7 +65,7 @@ impl<'a> LeaderEligibility<'a> {
             unfencing_broker: None,
             chosen_broker: None,
             is_requested: false,
-            compares_logs: ctx.settings.compares_logs(),
+            compares_logs: ctx.settings.added().compares_logs,
             remaining_wait_ms: Cell::new(None),
             should_ignore_plans: false,
             config_layers: OnceCell::new(),

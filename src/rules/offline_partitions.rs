@@ -281,7 +281,7 @@ pub(crate) fn awaited_brokers(ctx: &ReadContext<'_>, view: PartitionView<'_>) ->
     let waits_as_kafka = eligible.peek().is_some()
         && eligible
             .all(|id| !is_marked(&partition, *id) && (is_down(*id) || is_clean(&partition, *id)));
-    let compares_logs = ctx.settings.compares_logs() && ctx.settings.yakt_moves_sizes;
+    let compares_logs = ctx.settings.added().compares_logs && ctx.settings.yakt_moves_sizes;
     let is_needed = |id: BrokerId| {
         is_eligible(id) || (compares_logs && !waits_as_kafka && ctx.image.broker(id).is_some())
     };
@@ -314,7 +314,7 @@ pub(crate) fn is_directory_replaced(
     // A running leader checks the log of each replica in its ISR.
     let is_checked_by_leader = partition.leader.is_some() && partition.isr.contains(&broker);
     let has_other_replicas = partition.replicas.len() > 1;
-    ctx.settings.compares_logs() && has_other_replicas && is_old_directory_gone && !is_checked_by_leader
+    ctx.settings.added().compares_logs && has_other_replicas && is_old_directory_gone && !is_checked_by_leader
 }
 
 /// Whether Kafka may already have elected this replica, for which YAKt waits because its directory has changed.

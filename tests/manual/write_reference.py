@@ -47,9 +47,6 @@ TEXTS = {
     "broker.id": "",
     "yakt.log.format": "text",
     "yakt.http.writes": "",
-    "yakt.log.comparison.enable": "true",
-    "controller.quorum.append.linger.ms": "35",
-    "yakt.log.comparison.wait.ms": "300000",
     "remote.log.storage.system.enable": "false",
 }
 # Numbers and flags without a default. Any other one must have a default in `Settings` or in TEXTS.

@@ -95,7 +95,7 @@ impl Candidates<'_> {
 
     /// The time for brokers that are down, and may have records that Kafka's choice has lost.
     fn recovery_time_left(&self, choice: &Candidate<'_>, unclean: UncleanElection) -> i64 {
-        match self.ctx.settings.log_comparison_wait_ms() {
+        match self.ctx.settings.added().log_comparison_wait_ms {
             // An unclean election gives up the replicas that are down.
             _ if unclean != UncleanElection::Forbidden => 0,
             // The wait without a limit applies instead.
@@ -116,7 +116,7 @@ impl Candidates<'_> {
         if !can_be_confirmed {
             return 0;
         }
-        let limit_ms = self.ctx.settings.log_comparison_wait_ms().unwrap_or(i64::MAX);
+        let limit_ms = self.ctx.settings.added().log_comparison_wait_ms.unwrap_or(i64::MAX);
         limit_ms.min(SHORT_ANSWER_WAIT_MS).saturating_sub(self.waited_ms(choice))
     }
 
