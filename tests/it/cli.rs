@@ -262,6 +262,7 @@ fn help_lists_commands_and_keys() {
 
 /// If the system enables huge pages for all processes, an idle node would use more than twice the memory.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
 fn node_disables_huge_pages() {
     let directory = temp_directory();
     write_properties(directory.path(), "");

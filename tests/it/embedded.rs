@@ -88,6 +88,7 @@ fn threads_and_files() -> (Vec<String>, Vec<String>) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
 async fn stopped_node_leaves_no_thread_and_no_open_file() {
     // Other tests have threads and files as well, so this one repeats itself in a process of its own.
     const MARK: &str = "RUNS_ALONE";

@@ -128,6 +128,7 @@ async fn non_voter_reports_observer_state() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
 async fn kafka_metrics_are_exposed_in_both_spellings() {
     let (node, client) = Node::start_with_client().await;
     let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": 1}}).to_string();

@@ -43,6 +43,7 @@ fn run_in_own_process(test: &str) -> bool {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
 fn announced_frame_size_allocates_no_memory() {
     if !run_in_own_process("wire::many_connections::announced_frame_size_allocates_no_memory") {
         return;
@@ -153,6 +154,7 @@ fn has_keepalive_timer(server: SocketAddr, client: SocketAddr) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
 async fn idle_connection_has_tcp_keepalive() {
     let server = Server::start_leader().await;
     let mut client = server.connect().await;

@@ -50,6 +50,7 @@ fn start_with_snapshot(root: &Path) -> (Node, FetchSnapshotRequest, Vec<u8>) {
 
 /// Each chunk is allocated on one thread and freed on another: see `src/environment/allocator.rs`.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
 fn memory_of_sent_chunks_is_used_again() {
     let root = temp_directory();
     let (node, request, content) = start_with_snapshot(root.path());
@@ -63,6 +64,7 @@ fn memory_of_sent_chunks_is_used_again() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
 fn responses_share_the_memory_of_their_chunk() {
     let root = temp_directory();
     let (node, request, content) = start_with_snapshot(root.path());
