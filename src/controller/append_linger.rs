@@ -171,8 +171,11 @@ impl WriteStream {
     /// attempt comes ever later. After a longer collection, the stream itself has changed.
     fn end_collection(&mut self, age_ms: i64, now: Ticks) {
         let has_slowed_clients = age_ms < STREAM_AGE_MS_MIN;
-        self.backoff_ms =
-            if has_slowed_clients { (4 * self.backoff_ms).clamp(WINDOW_MS, BACKOFF_MS_MAX) } else { 0 };
+        self.backoff_ms = if has_slowed_clients {
+            (4 * self.backoff_ms).clamp(WINDOW_MS, BACKOFF_MS_MAX)
+        } else {
+            0
+        };
         self.next_collection_at = now.plus_ms(self.backoff_ms);
         self.restart(false);
     }

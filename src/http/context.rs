@@ -25,7 +25,9 @@ use crate::controller::operation::Operation;
 use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
 use crate::feed::snapshot_file::SnapshotId;
-use crate::ids::{ApiKey, BrokerId, METADATA_TOPIC, Millis, Offset, ReplicaState, Uuid, VotingStatus};
+use crate::ids::{
+    ApiKey, BrokerId, METADATA_TOPIC, Millis, Offset, ReplicaState, Uuid, VotingStatus,
+};
 use crate::locks::lock;
 use crate::metrics::Metrics;
 use crate::refusal::{self, Refusal};

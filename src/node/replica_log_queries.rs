@@ -84,7 +84,8 @@ impl ReplicaLogQueries {
                 let (image, now) = (state.image.clone(), self.clock.ticks());
                 let logs = Arc::clone(&self.logs.borrow());
                 let busy_brokers = open_part_counts.keys().copied().collect();
-let search = spawn_blocking(move || logs.due_queries_except(&image, &busy_brokers, now));
+                let search =
+                    spawn_blocking(move || logs.due_queries_except(&image, &busy_brokers, now));
                 for (broker, queries) in search.await.unwrap_or_default() {
                     let mut parts = Vec::new();
                     for part in queries.chunks(PARTITIONS_PER_REQUEST_MAX) {
@@ -115,7 +116,7 @@ let search = spawn_blocking(move || logs.due_queries_except(&image, &busy_broker
                     );
                 }
                 let is_last_part = open_part_counts.get(&result.1) == Some(&0);
-self.store(result, is_last_part).await;
+                self.store(result, is_last_part).await;
             }
             open_part_counts.retain(|_, count| *count > 0);
             tokio::time::sleep_until(next_search).await;
@@ -142,8 +143,11 @@ self.store(result, is_last_part).await;
         let task = spawn_blocking(move || {
             let was_unavailable = logs.unavailability(broker).is_some();
             let has_changed = if is_last_part {
-logs.add_results(&image, broker, results, now) } else { logs.add_partial_results(&image, broker, results, now) };
-(has_changed, was_unavailable, logs)
+                logs.add_results(&image, broker, results, now)
+            } else {
+                logs.add_partial_results(&image, broker, results, now)
+            };
+            (has_changed, was_unavailable, logs)
         });
         let Ok((has_changed, was_unavailable, mut logs)) = task.await else { return };
         if let Some(reason) = logs.unavailability(broker).filter(|_| !was_unavailable) {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::ids::VotingStatus;
 use crate::http::HttpContext;
+use crate::ids::VotingStatus;
 use crate::quorum::StartCondition;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -17,7 +17,9 @@ pub(super) async fn log_when_started(
     context: HttpContext,
 ) {
     let role = || match *condition.borrow() {
-        _ if context.voting_status() == VotingStatus::Voter => Some("is a voter, and has caught up"),
+        _ if context.voting_status() == VotingStatus::Voter => {
+            Some("is a voter, and has caught up")
+        }
         StartCondition::CatchUp => Some("is an observer, and has caught up"),
         StartCondition::Vote | StartCondition::Nothing => None,
     };

@@ -137,7 +137,8 @@ impl BrokerReach {
         if self.makes_progress || may_still_arrive {
             reports.clear();
         }
-        self.has_asked_again = reports.values().any(|time| time.ms_since(began_at) > ARRIVAL_MS_MAX);
+        self.has_asked_again =
+            reports.values().any(|time| time.ms_since(began_at) > ARRIVAL_MS_MAX);
         self.asked_voters = reports.into_keys().collect();
     }
 }

@@ -35,7 +35,8 @@ pub(crate) struct MeasuredTimes {
 
 impl Latencies {
     pub(crate) fn measured_times(&self) -> MeasuredTimes {
-        let round_trip = self.identities.round_trips().recent().into_values().max().unwrap_or_default();
+        let round_trip =
+            self.identities.round_trips().recent().into_values().max().unwrap_or_default();
         let sync_time = self.sync_times.expected_time();
         MeasuredTimes { sync_time, round_trip: round_trip.min(ROUND_TRIP_MAX) }
     }

@@ -5,8 +5,6 @@ pub(super) mod bootstrap_check;
 pub(super) mod driver;
 mod known_servers;
 pub(super) mod machine;
-pub(super) mod local_membership;
-pub(super) mod signs;
 pub(super) mod observers;
 mod observer_sessions;
 mod repairs;

@@ -30,9 +30,9 @@ use super::membership::status_request;
 use super::openraft_types::{TypeConfig, Vote, kafka_node_id, log_term};
 use super::peers::peer_identities::PeerIdentities;
 use super::peers::replication_receiver::ReplicationReceiver;
-use crate::quorum::peers::identity_check::is_plausible_term;
-use crate::quorum::membership::signs::MemberEvent;
 use crate::locks::lock;
+use crate::quorum::member_signs::MemberEvent;
+use crate::quorum::peers::identity_check::is_plausible_term;
 
 /// Enough for nine voters with the longest host names.
 const VOTER_LIST_CHARS_MAX: usize = 2_500;
@@ -107,7 +107,9 @@ impl PeerServer {
             is_status_request || !self.identities.divergence().has_diverged(header.from),
             REFUSED
         );
-        if self.identities.membership().member_directory(header.from.node_id) == Some(header.from.directory_id) {
+        if self.identities.membership().member_directory(header.from.node_id)
+            == Some(header.from.directory_id)
+        {
             self.identities.addresses().former.note_request_of(header.from.node_id);
         }
         self.check_sender_has_informed(key, header)?;
@@ -158,7 +160,10 @@ impl PeerServer {
             peer_messages::FORMATS => self.handle_formats(header, &mut input),
             peer_messages::SHUTDOWN_NOTICE => {
                 let from = header.from.node_id;
-                ensure!(self.identities.membership().member(from).is_some(), "node {from} is not a member");
+                ensure!(
+                    self.identities.membership().member(from).is_some(),
+                    "node {from} is not a member"
+                );
                 let is_stopping = self.shutdown.on_member_shutdown(from);
                 Ok(self.acceptance_response(|out| {
                     peer_messages::write_shutdown_flag(out, is_stopping)
@@ -222,7 +227,11 @@ impl PeerServer {
         let request = peer_messages::read_vote_request(input)?;
         ensure!(self.is_plausible_vote(&request.vote), REFUSED);
         let local_last_id = self.log.last_log_id();
-        ensure_accepted(self.identities.check().admit_vote(header, request.last_log_id, local_last_id))?;
+        ensure_accepted(self.identities.check().admit_vote(
+            header,
+            request.last_log_id,
+            local_last_id,
+        ))?;
         let is_pre_vote = key == peer_messages::PRE_VOTE;
         let response = self.leadership.answer_vote_request(request, is_pre_vote).await;
         let response = response.or(Err(STOPPING))?;
@@ -315,10 +324,7 @@ impl PeerServer {
     }
 
     fn is_plausible_vote(&self, vote: &Vote) -> bool {
-        let plausible = is_plausible_term(
-            vote,
-            self.replication_receiver.vote().leader_id.term,
-        );
+        let plausible = is_plausible_term(vote, self.replication_receiver.vote().leader_id.term);
         if !plausible {
             tracing::error!("refused a request with the implausible term {}", vote.leader_id.term);
         }

@@ -314,7 +314,10 @@ pub(crate) fn is_directory_replaced(
     // A running leader checks the log of each replica in its ISR.
     let is_checked_by_leader = partition.leader.is_some() && partition.isr.contains(&broker);
     let has_other_replicas = partition.replicas.len() > 1;
-    ctx.settings.added().compares_logs && has_other_replicas && is_old_directory_gone && !is_checked_by_leader
+    ctx.settings.added().compares_logs
+        && has_other_replicas
+        && is_old_directory_gone
+        && !is_checked_by_leader
 }
 
 /// Whether Kafka may already have elected this replica, for which YAKt waits because its directory has changed.

@@ -248,8 +248,7 @@ impl ReplicaLogs {
         epoch: Epoch,
     ) -> Option<&ReplicaLog> {
         let stored = self.brokers.get(&broker)?.partitions.get(key)?;
-        stored.last_log.as_ref()
-            .filter(|_| stored.leader_epoch == epoch)
+        stored.last_log.as_ref().filter(|_| stored.leader_epoch == epoch)
     }
 
     /// What the registered process of this broker has answered for a partition in this leader epoch.

@@ -52,7 +52,11 @@ mod tests {
         let given = given.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         assert_eq!(
             Settings { given, ..Settings::default() }.added(),
-            AddedSettings { compares_logs: false, log_comparison_wait_ms: None, append_linger_ms: 35 }
+            AddedSettings {
+                compares_logs: false,
+                log_comparison_wait_ms: None,
+                append_linger_ms: 35
+            }
         );
     }
 }

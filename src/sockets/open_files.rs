@@ -5,9 +5,11 @@
 //!
 //! Only the share of the clients is not fixed: HTTP listeners borrow what clients do not use of it.
 
-use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{LazyLock, Mutex, MutexGuard};
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+use crate::locks::lock;
 
 /// Files that no share counts: standard streams, runtimes, listeners, the journal, up to 66 snapshots, and connections
 /// that are about to close.
@@ -102,7 +104,7 @@ impl ClientFiles {
     }
 
     fn usage(&self) -> MutexGuard<'_, ClientFileUsage> {
-        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.usage)
     }
 
     /// Notes that connections of clients have begun or ended.

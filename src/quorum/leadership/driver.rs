@@ -251,8 +251,10 @@ impl DriverInner {
         let voter = |id: u64| {
             let acknowledged_at =
                 metrics.heartbeat.as_ref().and_then(|times| times.get(&id)?.as_ref());
-            let is_reachable =
-                identities.round_trips().last_answer_age(id).is_some_and(|age| age <= limits.contact);
+            let is_reachable = identities
+                .round_trips()
+                .last_answer_age(id)
+                .is_some_and(|age| age <= limits.contact);
             let may_lead = identities.check().may_lead(id);
             self.links.with_link(id, |link| VoterProgress {
                 id,

@@ -25,8 +25,8 @@ use super::machine::LeadershipEvent;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::openraft_types::{Member, TypeConfig, Vote};
 use crate::quorum::peers::hello;
-use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::quorum::peers::peer_connection::PeerConnection;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 
 /// The pause before a new connection. The listener of an ending process may outlive its connections by a moment.
 const RECONNECT_PAUSE_MIN: Duration = Duration::from_millis(1);
@@ -89,8 +89,10 @@ async fn wait_for_crash(identities: &PeerIdentities, leader: u64, heartbeat: Dur
     let mut accepted_address = None;
     let mut pauses = ReconnectPauses::default();
     loop {
-        let Some(member) =
-            identities.membership().member(leader).filter(|_| identities.membership().local().status().is_member())
+        let Some(member) = identities
+            .membership()
+            .member(leader)
+            .filter(|_| identities.membership().local().status().is_member())
         else {
             // A new node learns the leader before the membership.
             sleep(pauses.pause_after_failure().min(heartbeat)).await;

@@ -197,11 +197,10 @@ impl LeadershipMachine {
         let mut actions = Vec::new();
         // A leader whose disk hangs cannot store the vote for its successor, and remains openraft's leader.
         let knows_no_successor = self.lease.leader_vote <= Some(node.vote);
-        let wake_at =
-            match node.quorum.as_ref().filter(|_| knows_no_successor) {
-                Some(quorum) => self.lead(node, quorum, now, &mut actions),
-                None => self.follow_or_campaign(node, now, &mut actions),
-            };
+        let wake_at = match node.quorum.as_ref().filter(|_| knows_no_successor) {
+            Some(quorum) => self.lead(node, quorum, now, &mut actions),
+            None => self.follow_or_campaign(node, now, &mut actions),
+        };
         debug_assert!(
             node.may_campaign || !actions.iter().any(LeadershipAction::begins_election),
             "a node that must not lead begins no election"
@@ -363,8 +362,11 @@ impl LeadershipMachine {
             actions.push(LeadershipAction::LeaveQuorum);
         }
 
-        let wake_at =
-            if term.is_shutting_down() { now + SHUTDOWN_STEP_INTERVAL } else { term.next_heartbeat_at };
+        let wake_at = if term.is_shutting_down() {
+            now + SHUTDOWN_STEP_INTERVAL
+        } else {
+            term.next_heartbeat_at
+        };
         self.role = Role::Leader(term);
         Some(wake_at).filter(|wake_at| *wake_at > now)
     }
@@ -379,7 +381,8 @@ impl LeadershipMachine {
         // Rule 2: without progress any other voter will do. The only voter never resigns.
         let limits = &self.limits;
         let reasons = self.recent_resignations(limits.memory, now);
-        let stall_count = reasons.filter(|reason| **reason == ResignReason::StuckEntries).count() as u32;
+        let stall_count =
+            reasons.filter(|reason| **reason == ResignReason::StuckEntries).count() as u32;
         if let Some(reason) = term.progress.failure(quorum, stall_count, limits, now) {
             return Some((reason, quorum.likeliest_successor(limits)?));
         }

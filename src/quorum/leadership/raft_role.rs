@@ -12,10 +12,10 @@ use std::time::Duration;
 use openraft::ServerState;
 use openraft::metrics::RaftServerMetrics;
 
-use crate::quorum::membership::signs::MemberEvent;
 use crate::ids::Voter;
 use crate::quorum::apply::leader_barrier::{Leadership, RaftRole};
 use crate::quorum::log::raft_log_storage::RaftLog;
+use crate::quorum::member_signs::MemberEvent;
 use crate::quorum::membership::voter_change_log_lines;
 use crate::quorum::openraft_types::{TypeConfig, Vote, kafka_node_id};
 use crate::quorum::peers::peer_identities::PeerIdentities;
@@ -79,8 +79,9 @@ impl RoleReporter {
             None => raft.current_leader == Some(*id),
         });
         let silence_max = self.silence_max;
-        let leader = elected_leader
-            .filter(|id| *id == raft.id || self.identities.membership().has_leader_contact(silence_max));
+        let leader = elected_leader.filter(|id| {
+            *id == raft.id || self.identities.membership().has_leader_contact(silence_max)
+        });
         let lost_leader = elected_leader.filter(|_| leader.is_none());
         if let Some(leader) = lost_leader.filter(|_| !self.is_leader_lost) {
             tracing::warn!(

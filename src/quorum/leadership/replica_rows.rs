@@ -112,7 +112,8 @@ impl ReplicaRows {
             let time_before = |age: Duration| now - age.as_millis() as Millis;
             let last_ack_ms = if is_local { now } else { silence.map_or(-1, time_before) };
             let is_syncing = silence.is_some_and(|silence| silence > SYNC_WAIT_TIME);
-            let answer_age = self.identities.round_trips().last_answer_age(*id).filter(|_| is_syncing);
+            let answer_age =
+                self.identities.round_trips().last_answer_age(*id).filter(|_| is_syncing);
             let last_fetch_ms = last_ack_ms.max(answer_age.map_or(-1, time_before));
             let caught_up_time = last_caught_up.entry(*id).or_default();
             let caught_up_at = caught_up_time.update(match_index, metrics.last_log_index, ticks);

@@ -30,9 +30,9 @@ use crate::quorum::openraft_types::{Member, Membership, TypeConfig, raft_node_id
 use crate::quorum::peers::configured_addresses::local_member;
 use crate::quorum::peers::connect;
 use crate::quorum::peers::hello;
-use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::quorum::peers::link_progress::PeerLinks;
 use crate::quorum::peers::peer_connection::PeerConnection;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::refusal::{self, Refusal};
 use crate::settings::Settings;
 

@@ -17,9 +17,9 @@ use crate::quorum::openraft_types::{Member, kafka_node_id, raft_node_id};
 use crate::quorum::peers::configured_addresses::configured_members;
 use crate::quorum::peers::connect::contact_after;
 use crate::quorum::peers::hello::{RESPONSE_TIMEOUT, send_hello};
+use crate::quorum::peers::peer_connection::PeerConnection;
 use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::quorum::peers::peer_reply::PeerReply;
-use crate::quorum::peers::peer_connection::PeerConnection;
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 

@@ -19,7 +19,6 @@ use super::machine::{
 };
 use super::observers::{self, FetchedDataSink};
 use super::{join, known_servers, quorum_bootstrap, reused_directory_id};
-use crate::quorum::membership::signs::MemberEvent;
 use crate::environment::spawn_blocking;
 use crate::files::{read_small_text, write_durably};
 use crate::format::nearby::NearbyLog;
@@ -28,6 +27,7 @@ use crate::locks::lock;
 use crate::observations::quorum_observation::PeerContact;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::log::raft_log_storage::RaftLog;
+use crate::quorum::member_signs::MemberEvent;
 use crate::quorum::openraft_types::{Member, TypeConfig, kafka_node_id};
 use crate::quorum::peers::configured_addresses::local_member;
 use crate::quorum::peers::connect::contact_after;
@@ -125,7 +125,8 @@ impl MembershipDriver {
             status: identities.membership().local().status(),
             leads: self.raft.is_leader(),
             has_leader: state.quorum.leader.is_some(),
-            has_outdated_entry: has_moved || !identities.membership().has_leader_contact(silence_max),
+            has_outdated_entry: has_moved
+                || !identities.membership().has_leader_contact(silence_max),
             knows_other_log: state.divergence.is_some(),
             is_migrated: state.is_transferred(),
         }
@@ -218,7 +219,8 @@ impl MembershipDriver {
         let voters = if stage == Stage::Forming { &self.initial_members } else { &no_voters };
         // Members compare their logs anyway. But without a leader, all may have moved to each other's addresses.
         let has_leader = self.publisher.current_state().quorum.leader.is_some();
-        let mut asked_members = if has_leader { identities.membership().members() } else { Vec::new() };
+        let mut asked_members =
+            if has_leader { identities.membership().members() } else { Vec::new() };
         let own = own_address.filter(|_| has_leader);
         asked_members.extend(own.map(|it| Member::from_address(&it.ip().to_string(), it.port())));
         asked_members.extend(voters.values().filter(|_| voters.len() > 1).cloned());

@@ -42,7 +42,8 @@ pub(super) async fn request_join(identities: &PeerIdentities, settings: &Setting
     let mut servers = connect_to_servers(identities, configured_servers(settings), &[]);
     let mut failures = BTreeMap::<String, anyhow::Error>::new();
     while let Some((name, server)) = servers.next().await {
-        if identities.membership().local().status().is_member() || identities.signs().has_been_voter {
+        if identities.membership().local().status().is_member() || identities.signs().has_been_voter
+        {
             return TaskOutcome::Done;
         }
         let Err(error) = send_add_voter(identities, settings, server).await else {
@@ -114,7 +115,8 @@ pub(super) async fn announce_address(
     identities: &PeerIdentities,
     settings: &Settings,
 ) {
-    let Some(registered_member) = identities.membership().member(identities.local_key().node_id) else {
+    let Some(registered_member) = identities.membership().member(identities.local_key().node_id)
+    else {
         return;
     };
     let own_member = local_member(settings, Some(&registered_member))
@@ -122,7 +124,8 @@ pub(super) async fn announce_address(
     let timeout_ms = settings.controller_quorum_fetch_timeout_ms.unsigned_abs();
     let has_contact = identities.membership().has_leader_contact(Duration::from_millis(timeout_ms));
     let leader = raft.current_leader().await.filter(|_| has_contact);
-    for id in leader.map_or_else(|| identities.membership().other_members(), |leader| vec![leader]) {
+    for id in leader.map_or_else(|| identities.membership().other_members(), |leader| vec![leader])
+    {
         let write_body = |out: &mut Vec<u8>| raft_values::write_member(out, &own_member);
         match connect::exchange_request(
             identities,
@@ -150,7 +153,8 @@ pub(super) async fn announce_address(
 /// it is known under another directory id does not create a quorum.
 pub(crate) async fn send_hello_to_members(identities: &PeerIdentities) {
     let announcements = identities.membership().other_members().into_iter().map(|id| async move {
-        let registered_member = identities.membership().member(id).context("it is no longer a member")?;
+        let registered_member =
+            identities.membership().member(id).context("it is no longer a member")?;
         let connect_attempt =
             connect::connect_to_member(identities, id, registered_member.clone(), CONNECT_TIMEOUT);
         hello::send_hello(identities, &mut connect_attempt.await?, id, &registered_member, "").await

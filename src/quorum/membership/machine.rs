@@ -22,8 +22,8 @@ use tokio::time::Instant;
 use super::bootstrap_check::{
     HelloResponses, WaitMessage, check_can_bootstrap, describe_existing_log,
 };
-use super::signs::QuorumSigns;
 use crate::ids::VotingStatus;
+use crate::quorum::member_signs::QuorumSigns;
 
 /// The pause before a task is repeated. It doubles while the stage stays the same.
 const PAUSE_MIN: Duration = Duration::from_millis(100);

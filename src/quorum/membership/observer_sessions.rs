@@ -95,7 +95,8 @@ impl ObserverSessions {
 
     /// Ends the sessions of silent observers, and of those that are no longer admitted.
     pub(super) fn expire(&mut self, now: Instant, is_admitted: impl Fn(ReplicaKey) -> bool) {
-        self.0.retain(|key, session| now - session.fetched_at < SESSION_TIMEOUT && is_admitted(*key));
+        self.0
+            .retain(|key, session| now - session.fetched_at < SESSION_TIMEOUT && is_admitted(*key));
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -179,7 +180,9 @@ mod tests {
 
     #[test]
     fn session_ends_after_silence_or_when_the_id_is_taken() {
-        for (seconds, is_admitted, ends) in [(299, true, false), (300, true, true), (0, false, true)] {
+        for (seconds, is_admitted, ends) in
+            [(299, true, false), (300, true, true), (0, false, true)]
+        {
             let (mut sessions, start) = (ObserverSessions::default(), Instant::now());
             sessions.note_request(key(4), 0, 0, start).unwrap();
             sessions.expire(start + Duration::from_secs(seconds), |_| is_admitted);

@@ -30,7 +30,9 @@ pub(crate) fn begin_startup_check(
         identities.hard_states().require_check_before_entries();
     }
     identities.hard_states().set_check_pending(
-        has_state && identities.membership().local().status() == VotingStatus::Voter && !identities.membership().other_voters().is_empty(),
+        has_state
+            && identities.membership().local().status() == VotingStatus::Voter
+            && !identities.membership().other_voters().is_empty(),
     );
 }
 

@@ -26,8 +26,8 @@ use crate::quorum::encoding::peer_messages::PeerStatus;
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::{TypeConfig, kafka_node_id};
 use crate::quorum::peers::connect;
-use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::quorum::peers::peer_connection::PeerConnection;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 
 /// How often a node sends the request. A round also waits this long for slow members, whose answers then count for the next one.
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
@@ -74,7 +74,8 @@ impl<'a> MemberExchanges<'a> {
 
     /// The present members other than this node.
     fn update_members(&mut self) -> BTreeSet<u64> {
-        let members: BTreeSet<u64> = self.identities.membership().other_members().into_iter().collect();
+        let members: BTreeSet<u64> =
+            self.identities.membership().other_members().into_iter().collect();
         if !self.members.is_subset(&members) {
             self.last_removal_at = Some(Instant::now());
         }

@@ -88,7 +88,9 @@ mod tests {
     use super::MembershipRepair::*;
     use super::*;
     use crate::ids::Uuid;
-    use crate::quorum::encoding::peer_messages::PeerStatus::{Accepted, OtherCluster, OtherIdentity};
+    use crate::quorum::encoding::peer_messages::PeerStatus::{
+        Accepted, OtherCluster, OtherIdentity,
+    };
     use crate::quorum::encoding::peer_messages::ReplicaKey;
     use crate::quorum::openraft_types::{Membership, log_id};
 

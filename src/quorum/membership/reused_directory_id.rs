@@ -10,12 +10,12 @@
 
 use anyhow::{Context, Result};
 
-use crate::quorum::membership::signs::MemberEvent;
 use crate::environment::spawn_blocking;
 use crate::format::lost_log_recovery::renew_directory_id;
 use crate::ids::Uuid;
 use crate::quorum::divergence::QuorumStanding;
 use crate::quorum::log::quorum_state::HardState;
+use crate::quorum::member_signs::MemberEvent;
 use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, RandomSource};

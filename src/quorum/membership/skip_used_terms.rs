@@ -79,8 +79,8 @@ pub(crate) async fn raise_term_above_epoch(
     epoch: Epoch,
 ) -> Result<()> {
     let term = u64::try_from(epoch).context("a negative epoch")?;
-    let is_higher = term > current_term
-        && is_plausible_term(&Vote::new(term, UNUSED_NODE_ID), current_term);
+    let is_higher =
+        term > current_term && is_plausible_term(&Vote::new(term, UNUSED_NODE_ID), current_term);
     if is_higher && (!is_leader || raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_ok()) {
         tracing::warn!(
             "brokers have seen epoch {epoch} from other controllers: raising this quorum's epoch above it"

@@ -12,7 +12,6 @@ use tokio::time::{Instant, error::Elapsed};
 
 use super::{peer_comparison, reused_directory_id};
 use crate::ids::VotingStatus;
-use crate::quorum::membership::signs::MemberEvent;
 use crate::observations::quorum_observation::PeerContact;
 use crate::quorum::comparison::comparison_report::ComparisonReport;
 use crate::quorum::divergence::{LogReport, QuorumStanding, Relation};
@@ -21,11 +20,12 @@ use crate::quorum::encoding::log_format_version::{SupportedFormats, describe_inc
 use crate::quorum::encoding::peer_messages::{self, PeerStatus, ReplicaKey};
 use crate::quorum::log::quorum_state;
 use crate::quorum::log::raft_log_storage::RaftLog;
+use crate::quorum::member_signs::MemberEvent;
 use crate::quorum::openraft_types::Member;
 use crate::quorum::peers::connect::PeerMismatch;
 use crate::quorum::peers::hard_states::HardStateMessage;
-use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::quorum::peers::peer_connection::PeerConnection;
+use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::quorum::peers::{connect, hello};
 
 /// Time limit for a connection, and for each answer. A connection with TLS and SCRAM takes about seven round trips, and the answer
@@ -199,7 +199,9 @@ pub(crate) fn read_status(
     identities.hard_states().note_informant(from.node_id);
     // A node that only has the id of a member says nothing about that member, and the link to a non-member sets no time limit.
     if identities.membership().accepts_directory(from) {
-        if let Some(time) = round_trip.filter(|_| identities.membership().member(from.node_id).is_some()) {
+        if let Some(time) =
+            round_trip.filter(|_| identities.membership().member(from.node_id).is_some())
+        {
             identities.round_trips().record(from.node_id, time);
         }
         peer_comparison::on_peer_report(identities, from.node_id, comparison, round_trip);
@@ -269,5 +271,6 @@ fn on_peer_hard_state(
 
 /// Whether the others can decide without this voter, so that its hard state matters to them.
 pub(super) fn has_majority_without_self(identities: &PeerIdentities) -> bool {
-    identities.membership().local().status() == VotingStatus::Voter && identities.membership().other_voters().len() > 1
+    identities.membership().local().status() == VotingStatus::Voter
+        && identities.membership().other_voters().len() > 1
 }

@@ -12,8 +12,8 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::timeout;
 
 use super::hello;
-use super::peer_identities::PeerIdentities;
 use super::peer_connection::PeerConnection;
+use super::peer_identities::PeerIdentities;
 use crate::observations::quorum_observation::PeerContact;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages;

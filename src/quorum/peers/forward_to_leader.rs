@@ -12,8 +12,8 @@ use kafka_protocol::error::ResponseError;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-use super::peer_identities::PeerIdentities;
 use super::peer_connection::PeerConnection;
+use super::peer_identities::PeerIdentities;
 use crate::ids::Voter;
 use crate::quorum::fault_handler::FaultHandler;
 use crate::quorum::openraft_types::{Member, raft_node_id};

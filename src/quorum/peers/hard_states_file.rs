@@ -79,7 +79,8 @@ impl PeerHardStatesFile {
     fn states_of_members(&self) -> Vec<(ReplicaKey, HardState)> {
         let mut states = self.identities.hard_states().all_hard_states();
         states.retain(|(replica, _)| {
-            self.identities.membership().member_directory(replica.node_id) == Some(replica.directory_id)
+            self.identities.membership().member_directory(replica.node_id)
+                == Some(replica.directory_id)
         });
         states
     }

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
+use super::peer_connection::PeerConnection;
 use super::peer_identities::PeerIdentities;
 use super::peer_reply::PeerReply;
-use super::peer_connection::PeerConnection;
-use crate::quorum::membership::signs::MemberEvent;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::{HelloResponse, PeerStatus};
 use crate::quorum::encoding::raft_values;
+use crate::quorum::member_signs::MemberEvent;
 use crate::quorum::openraft_types::Member;
 
 /// Time limit for a node's response.

@@ -23,10 +23,10 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use super::peer_identities::PeerIdentities;
-use crate::quorum::membership::signs::MemberEvent;
 use crate::ids::Uuid;
 use crate::locks::lock;
 use crate::quorum::encoding::peer_messages::{PeerRequestHeader, PeerStatus, ReplicaKey};
+use crate::quorum::member_signs::MemberEvent;
 use crate::quorum::openraft_types::{LogId, Vote};
 use crate::text_normalization;
 
@@ -104,12 +104,12 @@ impl IdentityCheck<'_> {
     }
 }
 
-    /// Whether a vote may have this term while this node has the term `own_term`.
-    pub(crate) fn is_plausible_term(vote: &Vote, own_term: u64) -> bool {
-        let term = vote.leader_id.term;
-        i32::try_from(term).is_ok()
-            && term <= own_term.max(CLOCK_TERM_MAX).saturating_add(TERM_JUMP_MAX)
-    }
+/// Whether a vote may have this term while this node has the term `own_term`.
+pub(crate) fn is_plausible_term(vote: &Vote, own_term: u64) -> bool {
+    let term = vote.leader_id.term;
+    i32::try_from(term).is_ok()
+        && term <= own_term.max(CLOCK_TERM_MAX).saturating_add(TERM_JUMP_MAX)
+}
 
 /// The directories that must not return, each with whether its return was logged.
 #[derive(Debug, Default)]
@@ -181,7 +181,10 @@ mod tests {
     #[test]
     fn request_for_other_identity_is_rejected() {
         let identities = node_1_identities(NEW, NEW, OLD);
-        assert_eq!(identities.check().admit_request(&header_from_node_2(OLD, NEW)), PeerStatus::Accepted);
+        assert_eq!(
+            identities.check().admit_request(&header_from_node_2(OLD, NEW)),
+            PeerStatus::Accepted
+        );
         assert_eq!(
             identities.check().admit_request(&header_from_node_2(OLD, Uuid::nil())),
             PeerStatus::Accepted
@@ -201,7 +204,10 @@ mod tests {
             identities.check().admit_request(&header_from_node_2(OLD, NEW)),
             PeerStatus::UnknownSender
         );
-        assert_eq!(identities.check().admit_request(&header_from_node_2(NEW, NEW)), PeerStatus::Accepted);
+        assert_eq!(
+            identities.check().admit_request(&header_from_node_2(NEW, NEW)),
+            PeerStatus::Accepted
+        );
     }
 
     #[test]
@@ -211,7 +217,10 @@ mod tests {
         let header = header_from_node_2(OLD, Uuid::nil());
         assert_eq!(wiped_node.check().admit_vote(&header, None, None), PeerStatus::OtherIdentity);
         // It still accepts entries, so that it can catch up.
-        assert_eq!(wiped_node.check().admit_request(&header_from_node_2(OLD, NEW)), PeerStatus::Accepted);
+        assert_eq!(
+            wiped_node.check().admit_request(&header_from_node_2(OLD, NEW)),
+            PeerStatus::Accepted
+        );
         let readded_node = node_1_identities(NEW, NEW, OLD);
         assert!(readded_node.check().can_become_candidate());
         assert_eq!(readded_node.check().admit_vote(&header, None, None), PeerStatus::Accepted);
@@ -234,8 +243,7 @@ mod tests {
 
     #[test]
     fn implausible_term_is_rejected() {
-        let plausible =
-            |term, local_term| is_plausible_term(&Vote::new(term, 1), local_term);
+        let plausible = |term, local_term| is_plausible_term(&Vote::new(term, 1), local_term);
         assert!(plausible(5, 0) && plausible(CLOCK_TERM_MAX + TERM_JUMP_MAX, 5));
         assert!(!plausible(CLOCK_TERM_MAX + TERM_JUMP_MAX + 1, 5));
         let local_term = CLOCK_TERM_MAX + 5;

@@ -10,9 +10,9 @@ use openraft::error::Unreachable;
 use tokio::sync::oneshot;
 
 use super::connect::{self, CONNECT_TIMEOUT};
-use super::peer_reply::PeerReply;
 use super::link_progress::Link;
 use super::peer_connection::PeerConnection;
+use super::peer_reply::PeerReply;
 use super::raft_network::PeerNetwork;
 use crate::environment::spawn;
 use crate::quorum::encoding::byte_reader::ByteReader;
@@ -68,7 +68,8 @@ impl PeerClient {
     /// An error if the peer must get no requests.
     pub(super) fn check_not_diverged(&self) -> Result<()> {
         let (identities, id) = (&self.network.identities, self.target_id);
-        let directory = identities.membership().member_directory(id).unwrap_or(self.member.directory_id);
+        let directory =
+            identities.membership().member_directory(id).unwrap_or(self.member.directory_id);
         ensure!(
             !identities.divergence().is_node_diverged(id, directory),
             "its metadata log has diverged from this node's"
@@ -109,7 +110,8 @@ impl PeerClient {
         let directory = self
             .network
             .identities
-            .membership().member_directory(self.target_id)
+            .membership()
+            .member_directory(self.target_id)
             .unwrap_or(self.member.directory_id);
         let header = self.network.identities.request_header(self.target_id, directory);
         peer_messages::write_request_header(out, &header);

@@ -27,16 +27,16 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, timeout};
 
 use super::commit_linger;
 use super::connection_pool::ConnectionPool;
-use super::peer_identities::PeerIdentities;
 use super::link_progress::{self, PeerLinks, SentEntries};
 use super::peer_client::PeerClient;
 use super::peer_connection::RESPONSE_TIMEOUT;
-use crate::quorum::peers::identity_check::is_plausible_term;
+use super::peer_identities::PeerIdentities;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages::{self, AppendResponse, SnapshotStep};
 use crate::quorum::encoding::raft_values;
 use crate::quorum::log::quorum_state::HardState;
 use crate::quorum::openraft_types::{LogId, Member, TypeConfig, Vote};
+use crate::quorum::peers::identity_check::is_plausible_term;
 use crate::quorum::snapshot::{RaftSnapshot, SnapshotFiles};
 
 /// Maximum number of appends without a response on one connection.

@@ -24,7 +24,11 @@ pub(crate) async fn watch_host_names(identities: PeerIdentities, settings: Arc<S
 /// connections to these should come from it.
 fn peer_host_names(identities: &PeerIdentities, settings: &Settings) -> BTreeSet<String> {
     let security = identities.connection_security();
-    let members = identities.membership().other_members().into_iter().filter_map(|id| identities.membership().member(id));
+    let members = identities
+        .membership()
+        .other_members()
+        .into_iter()
+        .filter_map(|id| identities.membership().member(id));
     let member_hosts =
         members.filter_map(|member| Some(security.endpoint(&member.endpoints).ok()?.host.clone()));
     let voters = settings.controller_quorum_voters.iter();

@@ -66,7 +66,10 @@ enum IsrMembership {
     /// No record so far has an ISR.
     Unknown,
     InSync,
-    Left { offset: Offset, epoch_count: Epoch },
+    Left {
+        offset: Offset,
+        epoch_count: Epoch,
+    },
     /// The first record with an ISR lacks the replica.
     LeftAtOrBefore(Offset),
     /// It has not been in sync since it was added.
@@ -103,7 +106,7 @@ impl IsrHistory {
         }
         let initial_state = |id: BrokerId| match image.broker(id) {
             Some(broker) if broker.fenced && broker.stamp.offset < start_offset => {
-IsrMembership::LeftAtOrBefore(broker.stamp.offset)
+                IsrMembership::LeftAtOrBefore(broker.stamp.offset)
             }
             _ => IsrMembership::Unknown,
         };
@@ -119,13 +122,9 @@ IsrMembership::LeftAtOrBefore(broker.stamp.offset)
                 last_known_leader: None,
                 is_elr_empty: false,
             };
-partitions.get_or_insert_with((view.topic_id(), view.index()), history);
-}
-        Self {
-            partitions, times,
-            end_offset: start_offset,
-            ..Self::default()
+            partitions.get_or_insert_with((view.topic_id(), view.index()), history);
         }
+        Self { partitions, times, end_offset: start_offset, ..Self::default() }
     }
 
     /// Whether this has all offline partitions of the image in their leader epochs, so that it only needs newer batches.

@@ -51,7 +51,11 @@ impl<T: Clone> PartitionMap<T> {
         Arc::make_mut(group).values.get_mut(position)
     }
 
-    pub(super) fn get_or_insert_with(&mut self, key: PartitionKey, new: impl FnOnce() -> T) -> &mut T {
+    pub(super) fn get_or_insert_with(
+        &mut self,
+        key: PartitionKey,
+        new: impl FnOnce() -> T,
+    ) -> &mut T {
         let (group_key, bit) = locate(key);
         // Many topics have one partition, for which a vector would reserve four values.
         let new_group = || Arc::new(Group { present: 0, values: Vec::with_capacity(1) });
@@ -122,7 +126,11 @@ mod tests {
                     map.remove(key);
                     expected.remove(&key);
                 }
-                _ => map.get_mut(key).into_iter().chain(expected.get_mut(&key)).for_each(|it| *it += 7),
+                _ => map
+                    .get_mut(key)
+                    .into_iter()
+                    .chain(expected.get_mut(&key))
+                    .for_each(|it| *it += 7),
             }
             assert_eq!(map.get(key), expected.get(&key));
             versions.push((map.clone(), expected.clone()));

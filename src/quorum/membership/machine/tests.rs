@@ -2,7 +2,7 @@
 
 use super::MemberTask::*;
 use super::*;
-use crate::quorum::membership::signs::MemberEvent;
+use crate::quorum::member_signs::MemberEvent;
 
 /// Node 2, which listens and has an empty directory.
 struct Node {

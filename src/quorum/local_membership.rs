@@ -4,7 +4,7 @@
 //! The *committed* one differs from it while a change is in progress.
 //!
 //! openraft does not send a node the entry that removes it. So a node that no leader calls any
-//! more asks whether it is still a member (`join.rs`), and that answer overrides its log.
+//! more asks whether it is still a member (`membership/join.rs`), and that answer overrides its log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
@@ -53,7 +53,7 @@ impl LocalMembership {
 #[derive(Debug)]
 pub(crate) struct KnownMembership {
     local_id: u64,
-    /// It changes if an empty directory has the id of a lost one (`reused_directory_id.rs`).
+    /// It changes if an empty directory has the id of a lost one (`membership/reused_directory_id.rs`).
     directory_id: Mutex<Uuid>,
     effective: Mutex<Members>,
     committed_status: Mutex<VotingStatus>,
@@ -186,7 +186,8 @@ impl KnownMembership {
 
     /// Notes what a leader has shown: whether this node is no longer a member.
     pub(crate) fn set_removed(&self, is_removed: bool) {
-        self.is_removed.send_if_modified(|known| std::mem::replace(known, is_removed) != is_removed);
+        self.is_removed
+            .send_if_modified(|known| std::mem::replace(known, is_removed) != is_removed);
     }
 
     pub(crate) fn watch_removed(&self) -> watch::Receiver<bool> {

@@ -63,4 +63,3 @@ impl QuorumSigns {
         !self.has_new_directory_id && (self.has_reused_directory_id || self.is_excluded && !has_log)
     }
 }
-
