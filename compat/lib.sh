@@ -15,7 +15,7 @@
 
 compat=$(cd "$(dirname "$0")" && pwd)
 repository=$(cd "$compat/.." && pwd)
-. "$repository/tests/harness/env.sh"
+. "$repository/tests/system/harness/env.sh"
 target=$repository/target/compat
 export CLASSPATH="$target/libs/*:$target/classes"
 python="$target/venv/bin/python"

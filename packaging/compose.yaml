@@ -1,5 +1,5 @@
 # Three YAKt controllers and one Apache Kafka broker, for a trial on one host. The README has the commands.
-# tests/manual/check_compose.py runs these variables without containers. The file was not run under Docker.
+# tests/system/manual/check_compose.py runs these variables without containers. The file was not run under Docker.
 name: yakt
 
 x-cluster: &cluster

@@ -111,8 +111,8 @@ pub use old_paths::{backup, replica_dirs, takeover};
 #[cfg(test)]
 extern crate self as yakt;
 #[cfg(test)]
-#[path = "../tests/broker_data/sim.rs"]
+#[path = "../tests/sim/broker_data/sim.rs"]
 mod broker_data_sim;
 #[cfg(test)]
-#[path = "../tests/real_nodes/sim.rs"]
+#[path = "../tests/sim/real_nodes/sim.rs"]
 mod real_nodes_sim;

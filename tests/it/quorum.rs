@@ -1,5 +1,5 @@
 //! Black-box tests of a quorum of one, with an in-process node and a real store. Quorums of several nodes are tested in
-//! `tests/real_nodes/scenarios`.
+//! `tests/sim/real_nodes/scenarios`.
 
 pub(crate) mod node;
 

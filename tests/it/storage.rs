@@ -9,7 +9,7 @@ mod mount;
 
 /// The model of the disk below `scripts/suites/crash`, for its tests' sake.
 #[allow(dead_code, reason = "only its own tests use it here")]
-#[path = "../crash/lossy-fs/src/disk.rs"]
+#[path = "../system/crash/lossy-fs/src/disk.rs"]
 mod disk;
 
 use std::io::{BufRead, BufReader};

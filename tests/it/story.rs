@@ -19,7 +19,7 @@ const DASHES: &str = "----";
 
 #[test]
 fn scenario_files_match_actual_output() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stories");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/stories");
     let rewrite = std::env::var_os("STORIES_REWRITE").is_some();
     let mut count = 0;
     let mut mismatches = Vec::new();

@@ -1,6 +1,6 @@
 //! The name, the risk and the text of everything that the status can advise. `remedies.rs` explains the placeholders.
 //!
-//! `tests/real_nodes/operator/remedy_tests.rs` names the test that performs each action.
+//! `tests/sim/real_nodes/operator/remedy_tests.rs` names the test that performs each action.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ActionRisk {

@@ -1,0 +1,1 @@
+"""What the tests in Python share. README.md lists the modules; env.sh lets Python find them."""
