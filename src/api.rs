@@ -123,7 +123,7 @@ pub trait WriteRequest: Request<Response: Send + 'static> + Send + 'static {
     /// Returns the records to write and the response after their commit. Changes nothing. Errors of single
     /// elements are in the response; `Err` refuses the whole request.
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Self::Response>, Refusal>;
-    /// The same with the response for sending. A long response that is nearly the same each time may be
+    /// Works like `decide`, but with the response for sending. A long response that is nearly the same each time may be
     /// encoded without its struct.
     fn decide_untyped(
         &self,
@@ -134,7 +134,7 @@ pub trait WriteRequest: Request<Response: Send + 'static> + Send + 'static {
     }
     /// The response with this error, in the API's own field.
     fn refuse(&self, refusal: &Refusal) -> Self::Response;
-    /// The same for sending. If an old version has no field for a general error, the encoder needs the
+    /// Works like `refuse`, but for sending. If an old version has no field for a general error, the encoder needs the
     /// version.
     fn refuse_untyped(&self, refusal: &Refusal) -> Box<dyn AnyResponse> {
         Box::new(self.refuse(refusal))

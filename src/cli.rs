@@ -509,7 +509,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> anyhow::Result<T> {
     waiting::run_requests(runtime.context("cannot start the worker threads")?, future)
 }
 
-/// The same on several threads, for commands that also work in parallel.
+/// Works like `block_on`, but on several threads, for commands that also work in parallel.
 fn block_on_multi_thread<T>(future: impl Future<Output = T>) -> anyhow::Result<T> {
     waiting::run_requests(worker_threads::start_command_workers()?, future)
 }

@@ -83,7 +83,7 @@ pub struct ChangeDescription {
     pub key: String,
     /// The topic that it is about.
     pub topic: Option<String>,
-    /// The same in words.
+    /// The change in words.
     pub text: String,
     /// What was set, by name; null: taken away, or secret. A difference names the leaders and the ISR of at most 100
     /// partitions of a topic.
@@ -160,7 +160,7 @@ pub fn describe_control_records(records: &[ControlRecord]) -> Vec<ChangeDescript
     describe_quorum_changes(records, &[])
 }
 
-/// The same with the voters before the records, or with none if they are not known.
+/// Works like `describe_control_records`, but with the voters before the records, or with none if they are not known.
 pub(crate) fn describe_quorum_changes(
     records: &[ControlRecord],
     old_voters: &[Voter],
@@ -211,7 +211,7 @@ pub fn describe_records(
     describe_changes(since_offset, records, names, None)
 }
 
-/// The same with the old values, if the state before the records is known. It must get all records of its batch, in order.
+/// Works like `describe_records`, but with the old values, if the state before the records is known. It must get all records of its batch, in order.
 pub fn describe_changes(
     since_offset: Offset,
     records: &[Record],
@@ -221,7 +221,7 @@ pub fn describe_changes(
     describe_changes_by(ChangeAuthor::Other, since_offset, records, names, previous_state)
 }
 
-/// The same for records whose author is known.
+/// Works like `describe_changes`, but for records whose author is known.
 pub(crate) fn describe_changes_by(
     author: ChangeAuthor,
     since_offset: Offset,
@@ -250,7 +250,7 @@ struct ChangeDescriber<'a, 'b> {
     since_offset: Offset,
     groups: Vec<ChangeGroup>,
     group_indexes: BTreeMap<(&'static str, String), usize>,
-    /// The same by topic id, which saves the search for the name for each of a million partitions.
+    /// The indexes of the groups by topic id, which saves the search for the name for each of a million partitions.
     topic_group_indexes: FxHashMap<(&'static str, TopicId), usize>,
     /// Topics that these records create.
     new_topics: BTreeMap<TopicId, String>,
@@ -317,7 +317,7 @@ impl<'a> ChangeDescriber<'a, '_> {
         self.topic_group_by_name(action, &name)
     }
 
-    /// The same by the topic's name.
+    /// Works like `topic_group`, but by the topic's name.
     fn topic_group_by_name(&mut self, action: &'static str, topic: &str) -> &mut ChangeGroup {
         let group = self.get_or_add_group(action, topic);
         group.topic.get_or_insert_with(|| topic.to_owned());

@@ -35,7 +35,7 @@ pub(crate) fn read_small_file(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     read_bounded(path, SMALL_FILE_BYTES_MAX)
 }
 
-/// The same for a file in UTF-8.
+/// Works like `read_small_file`, but for a file in UTF-8.
 pub(crate) fn read_small_text(path: impl AsRef<Path>) -> io::Result<String> {
     String::from_utf8(read_small_file(path)?)
         .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it is not valid UTF-8"))

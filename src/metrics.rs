@@ -107,7 +107,7 @@ impl Metrics {
     pub fn with_channel(channel: Arc<RaftChannelMetrics>) -> Self {
         Self { channel, ..Self::default() }
     }
-    /// The same metrics, with what other parts of the node have observed and measured.
+    /// A copy of these metrics, with what other parts of the node have observed and measured.
     pub(crate) fn with_shared(
         self,
         observations: Arc<NodeObservations>,

@@ -151,7 +151,7 @@ struct RunningState {
 }
 
 /// Sends a frame with this private key to the node at this address, and returns the body of the response. For
-/// processes that are no member of the quorum.
+/// processes that are not a member of the quorum.
 pub async fn ask_at(
     security: &ConnectionSecurity,
     server: &(String, u16),
@@ -168,7 +168,7 @@ pub async fn ask_at(
     .await
 }
 
-/// The same in this version.
+/// Works like `ask_at`, but in this version.
 pub(crate) async fn send_versioned_request(
     security: &ConnectionSecurity,
     server: &(String, u16),

@@ -158,7 +158,7 @@ impl<R> Decision<R> {
         self.soft_state_changes.push(change);
         self
     }
-    /// The same decision with another response.
+    /// This decision with another response.
     pub fn map<S>(self, f: impl FnOnce(R) -> S) -> Decision<S> {
         Decision {
             records: self.records,
@@ -199,7 +199,7 @@ pub struct BrokerChangePlan {
 pub enum PlanKind {
     /// Remove the broker from ISR and leadership, because it is fenced or was restarted.
     Fence,
-    /// The same, and remove it from the ELR, because it lost acknowledged records.
+    /// Do what `Fence` does, and remove it from the ELR, because it lost acknowledged records.
     UncleanRestart,
     /// Elect it if the partition has no leader.
     Unfence,

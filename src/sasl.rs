@@ -108,7 +108,7 @@ pub enum LoginRole {
     SameUser,
     /// It has the user name and the password with which this node logs in to other controllers.
     Controller,
-    /// The same, but Kafka would refuse this password, because it is not, or no longer, the user's own.
+    /// It has the login of this node, but Kafka would refuse this password, because it is not, or no longer, the user's own.
     ControllerOnly,
 }
 

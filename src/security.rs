@@ -228,7 +228,7 @@ impl ConnectionSecurity {
         self.connect_to_endpoint(endpoint, None, connect_timeout).await
     }
 
-    /// The same, at this address of the host name.
+    /// Works like `connect`, at this address of the host name.
     pub async fn connect_at(
         &self,
         endpoints: &[Endpoint],
@@ -309,7 +309,7 @@ impl ConnectionSecurity {
         self.certificates().filter_map(|(name, tls)| Some((tls.ends_at()?, name))).min()
     }
 
-    /// The same, including the authorities of these certificates.
+    /// Works like `ends_at`, including the authorities of these certificates.
     pub(crate) fn first_expiry(&self) -> Option<CertificateExpiry<'_>> {
         let own_expiry = self.ends_at().map(|(ends_at, listener)| CertificateExpiry {
             ends_at,

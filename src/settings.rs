@@ -115,7 +115,7 @@ with_defaults! {
         pub controller_quorum_fetch_timeout_ms: i64 = 2_000,
         /// `controller.quorum.request.timeout.ms`: how long adding or removing a voter may take.
         pub controller_quorum_request_timeout_ms: i64 = 2_000,
-        /// `controller.quorum.auto.join.enable`: a controller that is no voter yet adds itself.
+        /// `controller.quorum.auto.join.enable`: a controller that is not a voter yet adds itself.
         pub controller_quorum_auto_join_enable: bool = false,
         /// Raft heartbeat interval; derived from `controller.quorum.election.timeout.ms` if that is set.
         pub raft_heartbeat_ms: u64 = 60,
@@ -230,7 +230,7 @@ with_defaults! {
         pub yakt_crash_detection_enable: bool = true,
         /// Most partitions that a decommission or a rebalance moves at one time.
         pub yakt_moves_max: usize = 50,
-        /// The same for the copies to one broker, and for those from one broker.
+        /// The limit of moves at one time for the copies to one broker, and for those from one broker.
         pub yakt_moves_max_per_broker: usize = 5,
         /// Moves fill a broker's disks to at most this percentage.
         pub yakt_moves_disk_max_percent: u64 = 80,

@@ -10,7 +10,7 @@ pub fn escape_line(text: &str) -> Cow<'_, str> {
     escape_unsafe_chars(text, &[])
 }
 
-/// The same for output of several lines: line feeds and tabs stay. Users' text must have passed [`escape_line`]
+/// Works like `escape_line`, but for output of several lines: line feeds and tabs stay. Users' text must have passed [`escape_line`]
 /// before it becomes a part of such output.
 pub fn escape_lines(text: &str) -> Cow<'_, str> {
     escape_unsafe_chars(text, &['\n', '\t'])

@@ -86,7 +86,7 @@ fn topic_result(
         .with_partitions(topic.partitions.iter().map(partition_result).collect())
 }
 
-/// The same error for each partition; all share one message.
+/// Repeats one error for each partition; all share one message.
 fn topic_error(topic: &ReassignableTopic, refusal: &Refusal) -> ReassignableTopicResponse {
     let template = partition_response(0, Some(refusal));
     topic_result(topic, |requested_partition| {

@@ -213,7 +213,7 @@ fn partition_result(index: PartitionIndex, outcome: Result<(), Refusal>) -> Part
         .with_error_message(text)
 }
 
-/// The same result for each partition; all share one message.
+/// Repeats one result for each partition; all share one message.
 fn same_result_per_partition(
     partitions: &[PartitionIndex],
     outcome: Result<(), Refusal>,

@@ -153,7 +153,7 @@ pub fn check_body(key: ApiKey, version: i16, body: &[u8]) -> Result<usize, Malfo
     check_and_measure_body(key, version, body).map(|(decoded_bytes, _)| decoded_bytes)
 }
 
-/// The same, with the size of all fields in bytes.
+/// Works like `check_body`, with the size of all fields in bytes.
 fn check_and_measure_body(
     key: ApiKey,
     version: i16,

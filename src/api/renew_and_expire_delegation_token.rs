@@ -160,7 +160,7 @@ mod tests {
         );
     }
 
-    /// The same for ExpireDelegationToken.
+    /// Works like `assert_renewal`, but for ExpireDelegationToken.
     #[track_caller]
     fn assert_expiration(
         fixture: TestCluster,

@@ -96,7 +96,7 @@ impl SupportedApi {
         Self { key, versions, needs: access, kind, error_response_builder: None, flags: &[] }
     }
 
-    /// The same row, for a request that can be refused as a whole.
+    /// Completes this row, for a request that can be refused as a whole.
     const fn with_error_response<R: RefusableRequest>(self) -> Self {
         let refuse: RefuseFn = |body, version, refusal| {
             let request = decode::<R>(body, version)?;

@@ -87,7 +87,7 @@ pub enum YaktRequest {
     },
     /// Writes nothing. The response is sent when all earlier decisions are committed, and a majority has confirmed the leader.
     Nothing,
-    /// The same, but refused while registrations are blocked because a broker's log has diverged.
+    /// It is handled like `Nothing`, but refused while registrations are blocked because a broker's log has diverged.
     Ready,
     /// Lists the replicas that a diverged broker would lose, or allows it to register.
     #[serde(rename = "LetGo")]

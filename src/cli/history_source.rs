@@ -160,7 +160,7 @@ impl TimeOption {
         }
     }
 
-    /// The same for a time that must not advance between two requests.
+    /// Works like `query_value`, but for a time that must not advance between two requests.
     pub(super) fn fixed_query_value(&self) -> String {
         let with_millis =
             |time: Millis| utc(time).replace('Z', &format!(".{:03}Z", time.rem_euclid(1_000)));

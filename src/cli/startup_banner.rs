@@ -110,7 +110,7 @@ pub(super) fn bootstrap_servers(started_node: &StartedNode<'_>) -> String {
     let known_endpoints = started_node.voters.iter().filter_map(|voter| voter.endpoints.first());
     let known_addresses: Vec<_> =
         known_endpoints.map(|Endpoint { host, port, .. }| join(host, *port)).collect();
-    // A node that is no voter anywhere joins the quorum of the servers that it was given.
+    // A node that is not a voter anywhere joins the quorum of the servers that it was given.
     let is_joining =
         configured_addresses.is_empty() && known_addresses.is_empty() && !bootstrap.is_empty();
     let lists = [&known_addresses, &bootstrap, &configured_addresses];

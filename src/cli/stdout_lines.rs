@@ -15,7 +15,7 @@ use crate::text_escaping::escape_line;
 /// Size of the output buffer.
 const BUFFER_BYTES: usize = 64 * 1024;
 
-/// The reader has closed standard output, as `| head` does. That ends a command, but is no error.
+/// The reader has closed standard output, as `| head` does. That ends a command, but is not an error.
 #[derive(Debug, thiserror::Error)]
 #[error("standard output was closed by its reader")]
 pub(super) struct StdoutClosed;

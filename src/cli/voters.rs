@@ -168,7 +168,7 @@ impl VoterCommand {
         Ok(format!("Controller {id} is added.\n{voters}"))
     }
 
-    /// The same. The inner error says why the other voters cannot do without this one.
+    /// Works like `add`. The inner error says why the other voters cannot do without this one.
     pub(crate) async fn remove(&self, id: BrokerId) -> Result<Result<String, String>> {
         let (others, number) = (other_voters(&self.quorum, id), id.0);
         ensure!(!others.is_empty(), "controller {number} is the only voter: add another one first");

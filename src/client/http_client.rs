@@ -73,7 +73,7 @@ impl HttpClient {
         Self { listener, security, credentials }
     }
 
-    /// The same client without user and token.
+    /// A copy of this client without user and token.
     pub(super) fn without_login(self) -> Self {
         Self { credentials: None, ..self }
     }

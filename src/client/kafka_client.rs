@@ -189,7 +189,7 @@ impl KafkaClient {
             .with_context(|| format!("{} does not answer", self.address))
     }
 
-    /// The same, with the body of the response as it was encoded.
+    /// Works like `send`, with the body of the response as it was encoded.
     pub(crate) async fn send_without_decoding<R: Request>(
         &mut self,
         version: i16,

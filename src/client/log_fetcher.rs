@@ -133,7 +133,7 @@ pub(crate) async fn fetch_log(
     fetch_as_consumer(NO_BROKER, leader, epoch, end).await
 }
 
-/// The same under the negative replica id of a consumer.
+/// Works like `fetch_log`, but under the negative replica id of a consumer.
 pub(crate) async fn fetch_as_consumer(
     consumer: BrokerId,
     leader: &mut ControllerConnection,
@@ -145,7 +145,7 @@ pub(crate) async fn fetch_as_consumer(
     send_fetch(leader, &request, end).await
 }
 
-/// The same without a replica id. A leader of another cluster than this one refuses it.
+/// Works like `fetch_as_consumer`, but without a replica id. A leader of another cluster than this one refuses it.
 pub(crate) async fn fetch_from_cluster(
     cluster_id: Option<&str>,
     leader: &mut LeaderConnection,

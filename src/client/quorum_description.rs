@@ -38,7 +38,7 @@ pub(crate) async fn fetch_quorum_description(
     Ok(find_leader(security, servers).await?.1)
 }
 
-/// The same, with the address at which the leader has answered.
+/// Works like `fetch_quorum_description`, with the address at which the leader has answered.
 pub(crate) async fn find_leader(
     security: &ConnectionSecurity,
     servers: &[HostAndPort],

@@ -46,7 +46,7 @@ impl BatchAccumulator {
         Self::begin_at_time(ahead, epoch, now.max(ahead.last_time()))
     }
 
-    /// The same with exactly this time, even if the log is beyond it.
+    /// Works like `begin`, but with exactly this time, even if the log is beyond it.
     pub(super) fn begin_at_time(ahead: &Image, epoch: Epoch, time: Millis) -> Self {
         Self {
             builder: BatchBuilder::new(ahead.end_offset(), epoch, time),

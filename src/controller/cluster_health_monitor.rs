@@ -271,7 +271,7 @@ impl HealthMonitor {
         self.assess(leader).await.health
     }
 
-    /// The same with the claims and the remedies.
+    /// Works like `ask`, but with the claims and the remedies.
     pub(crate) async fn assess(&self, leader: &LeaderRouter) -> HealthAssessment {
         let started_at = Instant::now();
         loop {
@@ -289,7 +289,7 @@ impl HealthMonitor {
         }
     }
 
-    /// The number of running controllers that are no voters, as of the last exchange.
+    /// The number of running controllers that are not voters, as of the last exchange.
     pub(crate) fn controllers_without_vote(&self) -> usize {
         lock(&self.state).latest_health.as_ref().map_or(0, |latest| latest.controllers_without_vote)
     }

@@ -238,7 +238,7 @@ pub(super) fn decode_response(response: Bytes) -> anyhow::Result<(Offset, ApiRes
     Ok((offset, Ok(Box::new(EncodedResponse(Ok(body))))))
 }
 
-/// The same, with the body as it was encoded.
+/// Works like `decode_response`, with the body as it was encoded.
 pub(super) fn decode_response_body(mut response: Bytes) -> anyhow::Result<(Offset, Bytes)> {
     let offset = response.try_get_i64()?;
     anyhow::ensure!(!response.is_empty(), "the leader does not answer it");

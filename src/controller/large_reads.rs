@@ -76,7 +76,7 @@ impl LargeReadQueue {
         if items > SMALL_READ_ITEMS_MAX { self.run(read_fn).await } else { Ok(read_fn()) }
     }
 
-    /// The same bytes, which the thread of this queue frees. Freeing megabytes takes milliseconds.
+    /// Wraps these bytes, which the thread of this queue frees. Freeing megabytes takes milliseconds.
     pub fn free_after_use(&self, bytes: Bytes) -> Bytes {
         Bytes::from_owner(LargeResponseBytes { bytes, thread: Arc::clone(&self.thread) })
     }

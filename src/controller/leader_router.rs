@@ -49,7 +49,7 @@ pub trait RemoteLeader: Send + Sync {
     /// it is unknown whether the request arrived.
     fn send(&self, key: i16, body: Bytes) -> BoxedFuture<anyhow::Result<Bytes>>;
 
-    /// The same for requests that can take long. They do not delay others and have no order. Only a few can
+    /// Works like `send`, but for requests that can take long. They do not delay others and have no order. Only a few can
     /// be in flight.
     fn send_unordered(&self, key: i16, body: Bytes) -> BoxedFuture<anyhow::Result<Bytes>> {
         self.send(key, body)
@@ -152,7 +152,7 @@ impl LeaderRouter {
         WriteReply::Local(self.mailbox.submit(request, caller, ChangeSource::Kafka(api), version))
     }
 
-    /// The same as [`Self::write`] for changes that no Kafka request can express. The response is a
+    /// Does the same as [`Self::write`] for changes that no Kafka request can express. The response is a
     /// [`YaktResponse`].
     pub fn change(&self, change: YaktRequest, caller: Caller) -> WriteReply {
         let is_operation = matches!(
@@ -258,7 +258,7 @@ impl LeaderRouter {
         Ok(forwarded_request_codec::decode_response_body(response)?.1)
     }
 
-    /// The same for a read that takes long, so that the responses to forwarded writes do not wait for it.
+    /// Works like `ask_remote_leader`, but for a read that takes long, so that the responses to forwarded writes do not wait for it.
     pub(super) async fn send_to_leader_unordered(
         &self,
         kafka_request: &KafkaRequest,

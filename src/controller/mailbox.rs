@@ -17,7 +17,7 @@ use crate::time_and_random::Clock;
 
 /// Most client requests that wait for a decision. Further ones are refused with a retriable error.
 pub const MAILBOX_MAX: usize = 16_384;
-/// The same for brokers' own requests. They have a separate queue, which goes first.
+/// The limit of waiting requests for brokers' own requests. They have a separate queue, which goes first.
 pub const BROKER_MAILBOX_MAX: usize = 16_384;
 /// Most heartbeats that the listener records between two steps of the controller.
 const HEARTBEATS_MAX: usize = 65_536;

@@ -163,7 +163,7 @@ impl MoveService {
             .map(|(_, report)| Arc::clone(report))
     }
 
-    /// The same for this state, in which a broker that was empty in the last round may have replicas.
+    /// Works like `latest`, but for this state, in which a broker that was empty in the last round may have replicas.
     pub fn current_report(&self, published_state: &PublishedState) -> Option<Arc<MovesReport>> {
         let latest_report = self.latest(published_state.quorum.epoch)?;
         Some(latest_report.corrected_report(&published_state.image).map_or(latest_report, Arc::new))

@@ -171,7 +171,7 @@ impl<O: Operation> OperationRun<O> {
         result
     }
 
-    /// The same for the decision of a [`YaktRequest`].
+    /// Submits a request for the decision of a [`YaktRequest`].
     pub(super) async fn submit(&self, request: YaktRequest) -> Result<YaktResponse, Refusal> {
         YaktResponse::of(Ok(Box::new(self.decide(move |_, ctx| request.decide(ctx)).await?)))
     }

@@ -190,7 +190,7 @@ impl ChangeGroup {
         old_value.map_or_else(String::new, |old_value| format!(" (was {old_value})"))
     }
 
-    /// The same if there is only one value.
+    /// Works like `old_value_suffix`, but if there is only one value.
     fn single_old_value_suffix(&self) -> String {
         match self.new_values.first_key_value() {
             Some((name, _)) if self.new_values.len() == 1 => self.old_value_suffix(name),

@@ -36,7 +36,7 @@ impl<'a> PreviousState<'a> {
         replaced_value.unwrap_or_else(|| self.image.config_value(resource, key).map(str::to_owned))
     }
 
-    /// The same for a quota.
+    /// Works like `replace_config`, but for a quota.
     pub(super) fn replace_quota(
         &mut self,
         entity: &QuotaEntity,

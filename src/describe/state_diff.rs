@@ -32,7 +32,7 @@ pub fn diff_states(from: &Image, to: &Image) -> Vec<ChangeDescription> {
     describe_diff(from, to, &all_partitions(from, to), &|_| true)
 }
 
-/// The same for two states of one log, in either order. The time that this takes grows with the number of
+/// Works like `diff_states`, but for two states of one log, in either order. The time that this takes grows with the number of
 /// changed partitions, not of all partitions. Changes of partitions whose action is not wanted may be left out.
 pub fn diff_states_of_one_log(
     from: &Image,

@@ -18,7 +18,7 @@ use crate::time_and_random::Ticks;
 /// Longest wait before a response without new information, and before that of a leader that has not passed
 /// its barrier. Well below the two seconds after which a broker's request times out.
 pub(super) const HOLD_MS: i64 = 500;
-/// The same for a response that names another leader, which the broker may or may not know already.
+/// The longest wait for a response that names another leader, which the broker may or may not know already.
 pub(super) const HOLD_KNOWN_LEADER_MS: i64 = 50;
 
 /// Whether this node can answer a request with a given leader epoch.
@@ -30,7 +30,7 @@ pub(super) enum LeaderCheck {
     /// what the broker has already seen.
     BeforeBarrier,
     /// The connection must be closed, so that the broker finds another controller. Either this node leads
-    /// without a recent response of a majority, so that another node may lead. Or it is no voter and knows no
+    /// without a recent response of a majority, so that another node may lead. Or it is not a voter and knows no
     /// leader; a broker that got such a response would stay with it forever. Or it leads and cannot be named.
     OutOfContact,
     /// It refuses after this wait. Without the wait, a broker that learns nothing new from an error would
@@ -58,7 +58,7 @@ pub(super) fn check_leader(
         };
     }
     let is_leader = quorum.leads();
-    // The leader is no voter: before the first log entry, or after it removed itself. A broker that knows no
+    // The leader is not a voter: before the first log entry, or after it removed itself. A broker that knows no
     // leader ends its process if a response has neither an error nor a leader.
     if is_leader && quorum.leader_voter().is_none() {
         return LeaderCheck::OutOfContact;

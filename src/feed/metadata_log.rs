@@ -23,7 +23,7 @@ pub trait LogHistory: fmt::Debug + Send + Sync {
     /// Whole committed batches from the one that contains `offset` on: at least one, and otherwise up to
     /// `bytes_max`. Fails if `offset` is deleted or not committed.
     fn read(&self, offset: Offset, bytes_max: usize) -> anyhow::Result<Vec<Batch>>;
-    /// The same with the origins and sessionless brokers of each batch.
+    /// Works like `read`, but with the origins and sessionless brokers of each batch.
     fn logged(&self, offset: Offset, bytes_max: usize) -> anyhow::Result<Vec<LoggedBatch>>;
     /// The base offset of a batch about this many bytes before `offset`, or the first stored offset if there
     /// are fewer.

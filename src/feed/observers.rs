@@ -93,7 +93,7 @@ impl Observers {
         self.rows_at(epoch, (now, fetch_ms + now.ms_since(fetch_time)))
     }
 
-    /// The same by the present wall clock.
+    /// Works like `rows`, but by the present wall clock.
     pub(crate) fn rows_at(
         &self,
         epoch: Epoch,

@@ -125,7 +125,7 @@ pub fn write(
     Ok(write_with_checksums(path, id, header, metadata_version, records)?.whole_file)
 }
 
-/// The same, with the checksums for [`Snapshot::set_block_checksums`].
+/// Works like `write`, with the checksums for [`Snapshot::set_block_checksums`].
 pub(crate) fn write_with_checksums(
     path: &Path,
     id: SnapshotId,
@@ -268,7 +268,7 @@ impl Snapshot {
         self.read_range(position, bytes_max.min(CHUNK_BYTES_MAX), BytesMut::new())
     }
 
-    /// The same in this buffer, and without the limit of a chunk.
+    /// Works like `read_at`, but in this buffer, and without the limit of a chunk.
     pub(super) fn read_range(
         &self,
         position: u64,

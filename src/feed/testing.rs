@@ -45,7 +45,7 @@ pub(super) fn leader_state() -> PublishedState {
     published_state
 }
 
-/// The same with another leader; `None`: no leader is known.
+/// The state of `leader_state` with another leader; `None`: no leader is known.
 pub(super) fn follower_state(leader: Option<i32>) -> PublishedState {
     let mut published_state = leader_state();
     published_state.quorum.leader = leader.map(BrokerId);
@@ -53,7 +53,7 @@ pub(super) fn follower_state(leader: Option<i32>) -> PublishedState {
     published_state
 }
 
-/// The same with snapshot files of ten bytes. The log begins at the end of the first one. The files are
+/// Works like `follower_state`, but with snapshot files of ten bytes. The log begins at the end of the first one. The files are
 /// deleted with the state.
 pub(super) fn state_with_snapshots(
     mut published_state: PublishedState,

@@ -6,7 +6,7 @@
 //! note is there and the log is not, the node takes a new directory id, and the leader adds it again like a node with
 //! an empty disk.
 //!
-//! A quorum of one or two voters cannot add a lost voter again, because the others are no majority. There the start is
+//! A quorum of one or two voters cannot add a lost voter again, because the others are not a majority. There the start is
 //! refused.
 
 use std::path::Path;
@@ -19,7 +19,7 @@ use crate::ids::{Millis, Uuid};
 use crate::settings::Settings;
 use crate::time_and_random::RandomSource;
 
-/// With so few voters, the remaining ones are no majority and cannot add the lost voter again.
+/// With so few voters, the remaining ones are not a majority and cannot add the lost voter again.
 const TOO_FEW_VOTERS: usize = 2;
 
 /// Called after [`open`](super::open) and before the node can vote. `has_log` tells whether the log exists.

@@ -130,7 +130,7 @@ impl<'a> InheritedConfigs<'a> {
         InheritedValue { value, source, assumption, values_by_broker: by_broker.collect() }
     }
 
-    /// The same by the name of a topic key.
+    /// Works like `inherited_value`, but by the name of a topic key.
     pub(crate) fn value_by_name(&self, name: &str) -> InheritedValue {
         self.inherited_value(
             config_keys::find(self.local_layers.topic_keys(), name)

@@ -10,7 +10,7 @@ use crate::locks::lock;
 /// A connection without a request counts as idle after this time. A client sends its request right after it has connected,
 /// whatever the round trip is.
 const SILENCE_MAX: Duration = Duration::from_millis(100);
-/// The same after a part of a TLS handshake or of a head, which take several round trips.
+/// A connection counts as idle this long after a part of a TLS handshake or of a head, which take several round trips.
 const PARTIAL_HEAD_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// What a connection does. Its task sets it, and its listener reads it.

@@ -170,7 +170,7 @@ impl HttpContext {
         Ok((YaktResponse::of(reply.result)?, self.state_with(reply.offset)?))
     }
 
-    /// The same for a request of Kafka's protocol.
+    /// Works like `submit_write`, but for a request of Kafka's protocol.
     pub(super) async fn submit_kafka_write<R: WriteRequest>(
         &self,
         request: R,

@@ -178,7 +178,7 @@ impl ReplicaPositions {
         Self::from_lookup(list, position)
     }
 
-    /// The same; `position` returns the position of a broker in the replicas.
+    /// Works like `from_replicas`; `position` returns the position of a broker in the replicas.
     pub(super) fn from_lookup(
         list: &[BrokerId],
         position: impl Fn(BrokerId) -> Option<u8>,

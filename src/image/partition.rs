@@ -121,7 +121,7 @@ impl Partition {
         self.directories.get(position).copied()
     }
 
-    /// The same, borrowed.
+    /// This partition, borrowed.
     pub(super) fn borrow(&self) -> PartitionRef<'_> {
         PartitionRef {
             topic_id: self.topic_id,
@@ -202,7 +202,7 @@ impl<'a> PartitionRef<'a> {
         members
     }
 
-    /// The same with owned lists.
+    /// This partition with owned lists.
     pub(super) fn to_partition(&self) -> Partition {
         Partition {
             topic_id: self.topic_id,

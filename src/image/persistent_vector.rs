@@ -175,7 +175,7 @@ impl<T: VectorRow> PersistentVector<T> {
         self.iter_from(0)
     }
 
-    /// The same from this position on, without reading earlier rows: long iterations are done in slices.
+    /// Works like `iter`, but from this position on, without reading earlier rows: long iterations are done in slices.
     pub(super) fn iter_from(&self, slot: u32) -> impl Iterator<Item = (u32, &T)> {
         self.walk_changed_rows(slot, Offset::MIN)
     }

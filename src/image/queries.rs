@@ -126,7 +126,7 @@ impl Image {
     pub fn partitions(&self) -> impl Iterator<Item = PartitionView<'_>> {
         self.partitions_from(PartitionCursor::default())
     }
-    /// The same from a cursor on. To iterate in slices, continue from [`PartitionView::next`] of the last
+    /// Works like `partitions`, but from a cursor on. To iterate in slices, continue from [`PartitionView::next`] of the last
     /// partition; the image may change in between.
     pub fn partitions_from(
         &self,
@@ -215,7 +215,7 @@ impl Image {
     ) -> impl Iterator<Item = &Stamped<AccessControlEntryRecord>> + use<'_> {
         self.acls.iter_from_resource(resource_type, name)
     }
-    /// The same from this entry on, which need not exist. Those of one resource are ordered by principal, then by host.
+    /// Works like `acls_from`, but from this entry on, which need not exist. Those of one resource are ordered by principal, then by host.
     pub(crate) fn acls_from_entry(
         &self,
         start_key: AccessControlEntryRecord,

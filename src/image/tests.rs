@@ -21,7 +21,7 @@ impl ImageBuilder {
         self.try_apply_record(record).expect("the record fits")
     }
 
-    /// The same for a record that may be invalid; then the image stays unchanged.
+    /// Works like `apply_record`, but for a record that may be invalid; then the image stays unchanged.
     pub(super) fn try_apply_record(
         &mut self,
         record: impl Into<Record>,

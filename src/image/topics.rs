@@ -252,7 +252,7 @@ impl TopicsImage {
             .chain(runs.flat_map(|run| run.first_slot..run.first_slot + run.partition_count))
     }
 
-    /// The same from the partition with this index on.
+    /// Works like `partition_slots`, but from the partition with this index on.
     pub(super) fn slots_from_index(
         &self,
         topic: u32,

@@ -58,7 +58,7 @@ impl<'a> TopicView<'a> {
             .partition_slots(self.slot)
             .filter_map(move |slot| PartitionView::from_slot(image, slot))
     }
-    /// The same from this index on, without reading the earlier ones.
+    /// Works like `partitions`, but from this index on, without reading the earlier ones.
     pub fn partitions_from(
         self,
         index: PartitionIndex,

@@ -18,7 +18,7 @@ use crate::settings::Settings;
 const FOLLOWER_FETCH_WAIT: Duration = Duration::from_millis(100);
 /// Interval between searches for their leader while there is none.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The same once there is a leader.
+/// The interval between searches once there is a leader.
 const LEADER_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Redirects brokers while the quorum is transferred. This ends only if the node reads a log that was

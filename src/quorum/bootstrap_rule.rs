@@ -25,7 +25,7 @@ pub enum VoterState {
 pub enum BootstrapObstacle {
     /// A voter has a log.
     HasLog,
-    /// The empty voters are no majority.
+    /// The empty voters are not a majority.
     TooFew,
     /// A voter does not answer, and may have the log.
     Missing,

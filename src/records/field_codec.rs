@@ -25,7 +25,7 @@ impl DecodeError {
     pub(super) fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
-    /// The same error with the name of the outer field in front.
+    /// This error with the name of the outer field in front.
     pub(super) fn with_field_context(self, context: impl fmt::Display) -> Self {
         Self(format!("{context}: {}", self.0))
     }
@@ -40,7 +40,7 @@ impl EncodeError {
     pub(super) fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
-    /// The same error with the name of the outer field in front.
+    /// This error with the name of the outer field in front.
     pub(super) fn with_field_context(self, context: impl fmt::Display) -> Self {
         Self(format!("{context}: {}", self.0))
     }
@@ -80,7 +80,7 @@ pub(super) trait MessageCodec: Default {
     ) -> Result<(), DecodeError>;
     /// The fields of this version, by name.
     fn display_fields(&self, version: i16) -> Vec<(&'static str, FieldValue)>;
-    /// The same, returned by value.
+    /// Decodes a new message, returned by value.
     fn read(input: &mut RecordReader<'_>, version: i16) -> Result<Self, DecodeError> {
         let mut message = Self::default();
         message.read_in_place(input, version)?;

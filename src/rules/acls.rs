@@ -208,7 +208,7 @@ impl<'a> AclFilter<'a> {
         Self::for_resource(TOPIC, name)
     }
 
-    /// The same for a group.
+    /// Works like `applying_to_topic`, but for a group.
     pub fn applying_to_group(name: &'a str) -> Self {
         Self::for_resource(GROUP, name)
     }

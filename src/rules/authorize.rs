@@ -235,7 +235,7 @@ impl<'a> RequestAuthorizer<'a> {
         self.authorize_and_log(operation, resource, authorizer_log::ResultEffect::Required)
     }
 
-    /// The same if a denial only changes the response: a part is omitted, or another permission is checked.
+    /// Works like `may`, but if a denial only changes the response: a part is omitted, or another permission is checked.
     pub fn may_also(&self, operation: AclOperation, resource: AclResource<'_>) -> bool {
         self.authorize_and_log(operation, resource, authorizer_log::ResultEffect::Filtering)
     }

@@ -101,7 +101,7 @@ pub fn slice(
     shared_slice(ctx, plan, &[], from, records_max)
 }
 
-/// The same with changes of the plans that directly follow this one. If there are any, all plans must
+/// Works like `slice`, but with changes of the plans that directly follow this one. If there are any, all plans must
 /// [share slices](BrokerChangePlan::can_share_slices).
 pub(crate) fn shared_slice(
     ctx: &DecisionContext<'_>,

@@ -102,7 +102,7 @@ impl Caller {
         Self::new(CallerKind::Node, "127.0.0.1")
     }
 
-    /// The same principal and host, with the trust of another kind.
+    /// A caller with this principal and host, with the trust of another kind.
     pub fn with_kind(self, kind: CallerKind<'_>) -> Self {
         Self { listener: kind.encode(), ..self }
     }

@@ -25,7 +25,7 @@ use crate::time_and_random::Ticks;
 pub(crate) const CATCH_UP_WAIT_MS_MAX: Millis = 300_000;
 /// The end of a wait holds until no election has asked about the broker for this time. Its elections can take many decisions.
 const ENDED_WAIT_KEPT_MS_MAX: i64 = 10_000;
-/// The same for a wait that has not ended. It covers two periodic elections at Kafka's default interval.
+/// How long an unused entry is kept for a wait that has not ended. It covers two periodic elections at Kafka's default interval.
 const OPEN_WAIT_KEPT_MS_MAX: i64 = 2 * CATCH_UP_WAIT_MS_MAX;
 
 /// How far the waits have come. It is soft state: without it, the replicas are read again, and only the log limits the wait.

@@ -128,7 +128,7 @@ pub struct ClusterHealth {
     pub failed_dirs: FailedLogDirs,
 }
 
-/// Whether this is the view of `yakt observe`, which is no member of the quorum.
+/// Whether this is the view of `yakt observe`, which is not a member of the quorum.
 fn is_observer(view: &ReadContext<'_>) -> bool {
     view.quorum.node_id < 0
 }

@@ -305,7 +305,7 @@ pub(super) fn offline_replicas<'a>(
     offline_replicas_among(partition, |id| image.broker(id).filter(|broker| broker.is_active()))
 }
 
-/// The same with a look-up of the running brokers, for scans of many partitions.
+/// Works like `offline_replicas`, but with a look-up of the running brokers, for scans of many partitions.
 pub(super) fn offline_replicas_among<'a>(
     partition: PartitionView<'a>,
     active_broker: impl Fn(BrokerId) -> Option<&'a BrokerRegistration> + Copy + 'a,

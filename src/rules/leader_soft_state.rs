@@ -74,7 +74,7 @@ struct BrokerSession {
     epoch: BrokerEpoch,
     /// Its newest heartbeat, on the clock that excludes pauses of the controller.
     session_contact_at: Option<Ticks>,
-    /// The same, also after the session is over.
+    /// Its newest heartbeat, also after the session is over.
     last_contact_at: Ticks,
     metadata_offset: Offset,
     /// Its newest heartbeat that this leader has decided.

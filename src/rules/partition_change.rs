@@ -30,7 +30,7 @@ use crate::records::PartitionChangeRecord;
 pub enum Election {
     /// The first replica if it is in sync and not demoted, otherwise as [`Election::Online`].
     Preferred,
-    /// The same for this replica.
+    /// A preferred election for this replica.
     Replica(BrokerId),
     /// Keep the leader if it is in sync, otherwise the first replica that is. Demoted brokers come last.
     Online,
@@ -146,7 +146,7 @@ impl<'a> PartitionChange<'a> {
         self.record_with(ctx, &rules)
     }
 
-    /// The same with YAKt's rules.
+    /// Works like `record`, but with YAKt's rules.
     pub(super) fn record_with(
         mut self,
         ctx: &ElectionContext<'_>,

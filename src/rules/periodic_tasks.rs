@@ -71,7 +71,7 @@ pub fn elect_leaderless(
     elect_leaderless_with(ctx, &LeaderEligibility::of(ctx), from)
 }
 
-/// The same with this eligibility, which then tells whether an election waits until a time limit.
+/// Works like `elect_leaderless`, but with this eligibility, which then tells whether an election waits until a time limit.
 pub(crate) fn elect_leaderless_with(
     ctx: &DecisionContext<'_>,
     eligibility: &LeaderEligibility<'_>,

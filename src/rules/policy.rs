@@ -93,7 +93,7 @@ impl TopicPolicy {
         }
     }
 
-    /// The same from a cache. `None` if there is neither a rule nor a protected topic.
+    /// Works like `of`, but from a cache. `None` if there is neither a rule nor a protected topic.
     pub fn from_cache(view: &ReadContext<'_>, cache: &PolicyCache) -> Option<Arc<Self>> {
         let configs = StoredState::of(view.image).configs();
         let key = configs.into_iter().flatten().next().filter(|_| has_policy(view.image))?;
@@ -182,7 +182,7 @@ pub fn outdated_voters(view: &ReadContext<'_>) -> Option<Vec<BrokerId>> {
     StoredFeature::Policy.outdated_voters(view)
 }
 
-/// The same for any of the features that only YAKt's controllers list.
+/// Works like `outdated_voters`, but for any of the features that only YAKt's controllers list.
 pub fn voters_without_feature(view: &ReadContext<'_>, feature: &str) -> Option<Vec<BrokerId>> {
     // A program that follows Apache's controllers is no node of their quorum, and has nothing to upgrade.
     if view.quorum.node_id < 0 {

@@ -75,7 +75,7 @@ pub(super) struct MechanismExchange {
 /// The state between two steps of a mechanism.
 enum MechanismState {
     Initial,
-    /// The same token follows again after the issuer's keys were fetched.
+    /// The unchanged token follows again after the issuer's keys were fetched.
     Retry,
     /// SCRAM's proof follows.
     AwaitingProof(Box<ScramChallenge>),

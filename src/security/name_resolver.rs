@@ -26,7 +26,7 @@ use crate::observations::node_findings::{FindingKind, NodeFindings};
 
 /// A watched name is resolved again after this time.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3);
-/// The same while connections to it are being opened, since its host may have moved.
+/// The shortest interval between look-ups of a name while connections to it are being opened, since its host may have moved.
 pub(super) const REFRESH_INTERVAL_MIN: Duration = Duration::from_millis(200);
 /// The wait for a name that is not watched. The system asks its second name server after five seconds.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);

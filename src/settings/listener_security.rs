@@ -65,7 +65,7 @@ pub fn of_broker(
     Ok((name, keys))
 }
 
-/// The same for a file that Kafka's tools accept as `--command-config`, whose keys have no listener names.
+/// Works like `of_broker`, but for a file that Kafka's tools accept as `--command-config`, whose keys have no listener names.
 pub fn of_client(
     properties: &BTreeMap<String, String>,
 ) -> Result<(String, ListenerSecurityKeys), String> {

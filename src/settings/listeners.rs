@@ -183,7 +183,7 @@ pub fn parse_http(text: &str) -> Result<Vec<HttpListener>, String> {
     list(text).map(listener).collect()
 }
 
-/// The same for listeners without TLS.
+/// Works like `parse_http`, but for listeners without TLS.
 pub fn parse_plain_http(text: &str) -> Result<Vec<HttpListener>, String> {
     let listeners = parse_http(text)?;
     match listeners.iter().find(|listener| listener.is_tls) {

@@ -32,7 +32,7 @@ pub enum Mechanism {
     Plain,
     /// A salted password hash in the metadata log.
     ScramSha256,
-    /// The same with the longer hash.
+    /// SCRAM with the longer hash.
     ScramSha512,
     /// A token that an identity provider signed.
     OauthBearer,
@@ -113,7 +113,7 @@ pub struct EnabledMechanism {
 /// The login of this node to other controllers.
 #[derive(Clone, Debug)]
 pub enum OutboundLogin {
-    /// The same password at each of them.
+    /// It uses one password at each of them.
     Password(Mechanism, LoginCredentials),
     /// OAUTHBEARER: a token, which has to be got first.
     Token(Box<OauthClientKeys>),
@@ -185,7 +185,7 @@ impl SaslKeys {
         })
     }
 
-    /// The same for a process that only connects to others.
+    /// Works like `read`, but for a process that only connects to others.
     pub fn to_dial(listener_keys: &PerListenerKeys<'_>) -> Result<Self, String> {
         Ok(Self {
             enabled: Vec::new(),

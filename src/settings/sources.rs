@@ -31,7 +31,7 @@ impl Settings {
         Self::load_from_sources(true, file, environment, overrides, kafka_keys, objects)
     }
 
-    /// The same for a process that only works on directories: certificates and logins may be missing, as for
+    /// Works like `load`, but for a process that only works on directories: certificates and logins may be missing, as for
     /// `kafka-storage format`.
     pub fn load_offline(
         file: Option<&Path>,

@@ -16,7 +16,7 @@ use crate::text_normalization::list;
 /// The default difference between the id of the broker and that of the controller. It keeps the ids unique if
 /// the files of all nodes of a cluster are split separately.
 const BROKER_ID_OFFSET: i32 = 100;
-/// The same for the controllers, if the brokers keep their ids.
+/// The default difference of the ids for the controllers, if the brokers keep their ids.
 const CONTROLLER_ID_OFFSET: i32 = 1_000;
 /// Kafka's default of `log.dir`.
 const LOG_DIR: &str = "/tmp/kafka-logs";
@@ -76,7 +76,7 @@ pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
     Ok(split_with_first_start(text, new_id)?.0)
 }
 
-/// The same, with the way in which a new cluster would start.
+/// Works like `split`, with the way in which a new cluster would start.
 pub(crate) fn split_with_first_start(
     text: &[u8],
     new_id: NewNodeId,

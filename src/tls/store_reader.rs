@@ -57,7 +57,7 @@ pub(super) fn read_store(store: &StoreKeys) -> Result<StoreContents, String> {
     contents.map_err(|reason| store_error(store, &reason))
 }
 
-/// The same for a key store, which can also be a folder with two PEM files.
+/// Works like `read_store`, but for a key store, which can also be a folder with two PEM files.
 pub(super) fn read_key_store(store: &StoreKeys) -> Result<StoreContents, String> {
     let folder = match &store.content {
         StoreLocation::File(path) if path.is_dir() => path,

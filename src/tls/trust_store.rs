@@ -28,7 +28,7 @@ const NAMES_MAX: usize = 5;
 #[derive(Debug)]
 pub(super) struct TrustStore {
     certificates: Vec<CertificateDer<'static>>,
-    /// The same certificates as possible issuers.
+    /// These certificates as possible issuers.
     signers: Vec<Signer>,
     /// The authorities that the server names, so that clients can choose a certificate.
     issuer_hints: Vec<DistinguishedName>,

@@ -39,7 +39,7 @@ pub struct CertificateInfo {
     pub begins_at: Millis,
     /// When it expires.
     pub ends_at: Millis,
-    /// The same as text.
+    /// The time of expiry as text.
     pub ends: String,
     /// It is an X.509 version 1 certificate, without extensions.
     pub is_version_1: bool,

@@ -147,7 +147,7 @@ pub fn put(
     )
 }
 
-/// The same, also for a version that Kafka 4.0 has removed.
+/// Works like `put`, also for a version that Kafka 4.0 has removed.
 pub(super) fn encode_versioned_response(
     inner_header: ResponseFrameHeader,
     outcome: &RequestOutcome,

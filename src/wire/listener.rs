@@ -116,7 +116,7 @@ impl KafkaListeners {
         self.registry.wait_until_closed(ConnectionClass::Controller).await;
     }
 
-    /// The same for all connections except those of other controllers, which pending responses may depend on.
+    /// Works like `stop`, but for all connections except those of other controllers, which pending responses may depend on.
     /// Connections that take too long stay open.
     pub async fn close_client_connections(&mut self) {
         self.close_connections(ConnectionClass::Broker).await;

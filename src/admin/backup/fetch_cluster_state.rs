@@ -71,7 +71,7 @@ impl ClusterState {
         Self::read_with_observer(security, servers, from, None).await
     }
 
-    /// The same, with an observer of the changes.
+    /// Works like `read`, with an observer of the changes.
     pub(crate) async fn read_with_observer(
         security: &ConnectionSecurity,
         servers: &[(String, u16)],

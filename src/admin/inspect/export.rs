@@ -32,7 +32,7 @@ pub async fn export(settings: &Settings, kind: Export, output: &Path) -> Result<
     export_with_warnings(settings, kind, output, &|_| {}).await
 }
 
-/// The same. `warn` gets the consequences that the operator may not expect.
+/// Works like `export`. `warn` gets the consequences that the operator may not expect.
 pub async fn export_with_warnings(
     settings: &Settings,
     kind: Export,

@@ -111,7 +111,7 @@ impl MetadataSource {
         }
     }
 
-    /// The same for reading the log, which an HTTP listener does not provide.
+    /// Works like `open`, but for reading the log, which an HTTP listener does not provide.
     pub async fn open_log(
         location: Option<&str>,
         command_config: Option<&Path>,
@@ -238,7 +238,7 @@ impl MetadataSource {
         Ok(Self(MetadataSourceKind::Copied { log, _directory }))
     }
 
-    /// The same for Apache's controllers, which also send records that are not committed.
+    /// Works like `from_controllers`, but for Apache's controllers, which also send records that are not committed.
     pub(crate) async fn from_apache_controllers(
         controllers: &BootstrapControllers,
     ) -> Result<Self> {

@@ -120,7 +120,7 @@ pub async fn status(controllers: &BootstrapControllers) -> Result<ClusterStatus>
     Ok(status_with_details(controllers).await?.0)
 }
 
-/// The same, with its details.
+/// Works like `status`, with its details.
 pub(crate) async fn status_with_details(
     controllers: &BootstrapControllers,
 ) -> Result<(ClusterStatus, StatusDetails)> {
@@ -390,7 +390,7 @@ pub(crate) async fn describe_quorum(client: &mut KafkaClient) -> Result<Option<Q
     Ok(describe_quorum_and_health(client).await?.0)
 }
 
-/// The same, with the health of the cluster. `None`: the node runs an older release.
+/// Works like `describe_quorum`, with the health of the cluster. `None`: the node runs an older release.
 async fn describe_quorum_and_health(
     client: &mut KafkaClient,
 ) -> Result<(Option<QuorumStatus>, Option<HealthAnswer>)> {

@@ -66,7 +66,7 @@ impl HttpClient {
         .await
     }
 
-    /// The same for the selected changes.
+    /// Works like `follow`, but for the selected changes.
     pub async fn read_changes(
         &self,
         query: &ChangeQuery,

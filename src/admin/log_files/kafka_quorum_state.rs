@@ -42,7 +42,7 @@ pub fn text(epoch: Epoch) -> String {
     )
 }
 
-/// The same with these voters, if the log does not name them.
+/// Works like `text`, but with these voters, if the log does not name them.
 pub fn text_with(epoch: Epoch, voters: impl Iterator<Item = BrokerId>) -> String {
     let voters =
         voters.map(|id| format!(r#"{{"voterId":{}}}"#, id.0)).collect::<Vec<_>>().join(",");

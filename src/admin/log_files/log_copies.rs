@@ -63,7 +63,7 @@ impl LogCopy {
         Self::read_with(settings, directory, false).await
     }
 
-    /// The same. With `may_fall_back`, a controller's log that cannot be applied is read as far as possible: see
+    /// Works like `read`. With `may_fall_back`, a controller's log that cannot be applied is read as far as possible: see
     /// [`Self::fallback`].
     pub(crate) async fn read_with(
         settings: &Settings,

@@ -26,7 +26,7 @@ pub(super) fn unsupported_reasons(copies: &KafkaQuorumCopies) -> Vec<String> {
     unsupported_reasons_in_state(&copies.image, zookeeper_migration_state(copies))
 }
 
-/// The same for an image, and the state of its migration from ZooKeeper.
+/// Works like `unsupported_reasons`, but for an image, and the state of its migration from ZooKeeper.
 pub(super) fn unsupported_reasons_in_state(
     image: &Image,
     zookeeper_state: Result<Option<i8>>,

@@ -55,7 +55,7 @@ impl StrayReplicas {
         .await
     }
 
-    /// The same with all options.
+    /// Works like `find`, but with all options.
     pub async fn find_with_options(file: &Path, options: &StrayOptions) -> Result<Self> {
         let controllers = BootstrapControllers::find(None, Some(file), None, &Settings::default())?;
         let properties = kafka_client::read_properties(file)?;

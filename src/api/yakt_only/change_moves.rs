@@ -25,7 +25,7 @@ use crate::rules::{Decision, DecisionContext, undersized_topics};
 /// Most brokers that are decommissioned at one time. With these limits the stored values stay below the 32,767 bytes of a
 /// configuration.
 const DECOMMISSIONS_MAX: usize = 500;
-/// The same with the brokers that are gone.
+/// Most brokers in a decommission, counted together with the brokers that are gone.
 const DECOMMISSIONS_AND_GONE_MAX: usize = 1_000;
 /// Most topics that a rebalance names, and most whose replication factor changes at one time.
 const TOPICS_MAX: usize = 100;

@@ -150,7 +150,7 @@ fn protect_topics(view: &ReadContext<'_>, topics: &[String]) -> Result<KeyChange
     Ok(topics.iter().map(|topic| (protection_key(topic), Some("true".to_owned()))).collect())
 }
 
-/// A topic that is not protected at all is no error, so that the request can be repeated.
+/// A topic that is not protected at all is not an error, so that the request can be repeated.
 fn unprotect_topics(view: &ReadContext<'_>, topics: &[String]) -> Result<KeyChanges, Refusal> {
     let policy = TopicPolicy::of(view);
     for topic in topics.iter().filter(|topic| !policy.is_protected_by_name(topic)) {

@@ -58,7 +58,7 @@ pub enum MaintenanceAction {
     /// Demotes the brokers if none of them is demoted, and they can be stopped together with all demoted brokers. The id
     /// identifies the request, so that it succeeds again if it is repeated because its response was lost.
     DemoteIfCanStop(Uuid),
-    /// Cancels the demotion of the brokers. One that is not demoted is no error, so that the request can be repeated.
+    /// Cancels the demotion of the brokers. One that is not demoted is not an error, so that the request can be repeated.
     Cancel,
 }
 
@@ -130,7 +130,7 @@ impl MaintenanceRequest {
         if takes_no_lock && !report.brokers.is_empty() && may_start_moves(view.image) {
             report.warnings.push(MOVES_WARNING.to_owned());
         }
-        // `yakt observe` is no member of the quorum.
+        // `yakt observe` is not a member of the quorum.
         let is_observer = view.quorum.node_id < 0;
         if is_observer && !report.brokers.is_empty() && is_min_isr_assumed(view) {
             report.warnings.push(ASSUMED_MIN_ISR_WARNING.to_owned());

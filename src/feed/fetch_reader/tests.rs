@@ -24,7 +24,7 @@ fn snapshot_of(mib: usize) -> (Arc<Snapshot>, Vec<u8>) {
     (Arc::new(Snapshot::open(directory.path(), id).unwrap()), content)
 }
 
-/// The same batches in a log on the disk and in a log in memory.
+/// Puts the same batches in a log on the disk and in a log in memory.
 fn logs_of(count: usize, records: usize) -> (Vec<Batch>, MetadataLog, MetadataLog) {
     let batches: Vec<_> =
         (0..count).map(|number| test_batch((number * records) as i64, 1, records)).collect();

@@ -28,7 +28,7 @@ use crate::settings::{ANONYMOUS, Settings};
 pub(crate) enum RouteAccess {
     /// Nothing, not even a login.
     Nothing,
-    /// The same, but a caller that logs in may see more.
+    /// It needs no login, but a caller that logs in may see more.
     OptionalLogin,
     /// The permission for the Kafka API of this name: this operation on the cluster.
     Cluster(ApiKey, AclOperation),
@@ -79,7 +79,7 @@ pub(crate) struct HttpCaller {
     is_tls: bool,
     /// Whether the listener accepts writes from this caller at all. ACLs apply as well.
     may_write: bool,
-    /// The same after a login.
+    /// Whether the listener would accept writes after a login.
     may_write_after_login: bool,
     /// Whether the caller may read the credentials of others.
     may_read_secrets: bool,

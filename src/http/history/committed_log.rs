@@ -96,7 +96,7 @@ impl CommittedLog {
         self.read_batches_with_limit(from, to, READ_BYTES)
     }
 
-    /// The same with a different number of bytes.
+    /// Works like `read_chunk`, but with a different number of bytes.
     pub(crate) fn read_batches_with_limit(
         &self,
         from: Offset,

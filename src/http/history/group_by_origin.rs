@@ -49,7 +49,7 @@ impl CommittedLog {
     }
 }
 
-/// The same; with old values if the state before the batch is given.
+/// The audit entries of a batch; with old values if the state before the batch is given.
 pub(super) fn batch_audit_entries(
     logged_batch: &LoggedBatch,
     names: &ResourceNames,
@@ -160,7 +160,7 @@ pub fn audit_entries(logged_batch: &LoggedBatch, names: &ResourceNames) -> Resul
     matching_audit_entries(logged_batch, names, &ChangeFilter::default(), None)
 }
 
-/// The same with a filter, and with old values if the state before the batch is given.
+/// Works like `audit_entries`, but with a filter, and with old values if the state before the batch is given.
 pub(crate) fn matching_audit_entries(
     logged_batch: &LoggedBatch,
     names: &ResourceNames,

@@ -23,7 +23,7 @@ use crate::time_and_random::RandomSource;
 
 /// After this time the remaining entries stay without old values.
 const LOOKUP_TIMEOUT_MS: i64 = 10_000;
-/// The same for folded entries, which the console waits for.
+/// The time limit of the look-up for folded entries, which the console waits for.
 const FOLDED_LOOKUP_TIMEOUT_MS: i64 = 2_000;
 
 /// Finds old values for the entries of one request or stream. It holds no past state between two pages.

@@ -44,7 +44,7 @@ use shared_reader::{QuorumUpdate, WatchUpdate};
 
 /// How long a client waits before it reconnects.
 const RECONNECT_DELAY: Duration = Duration::from_secs(2);
-/// The same if there are too many connections.
+/// How long a client waits before it reconnects if there are too many connections.
 const OVERLOAD_RECONNECT_DELAY: Duration = Duration::from_secs(10);
 /// Longest pause in a stream, because proxies close idle connections.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);

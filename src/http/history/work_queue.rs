@@ -57,7 +57,7 @@ impl WorkQueue {
         self.run_without_limit(work).await
     }
 
-    /// The same for work that must not be refused, such as the next page of a download. The number of connections limits
+    /// Works like `run`, but for work that must not be refused, such as the next page of a download. The number of connections limits
     /// how much of it waits.
     pub(crate) async fn run_without_limit<T: Send + 'static>(
         &self,
@@ -81,7 +81,7 @@ impl WorkQueue {
         self.run(move || Ok(build_response().into_response())).await.into_response()
     }
 
-    /// The same if only the read itself shows how many items it looks at. If it exceeds the budget of a small read, its
+    /// Works like `respond`, but if only the read itself shows how many items it looks at. If it exceeds the budget of a small read, its
     /// result is dropped, and it begins again in this queue.
     pub(crate) async fn respond_with_budget<R: IntoResponse>(
         &self,

@@ -34,7 +34,7 @@ pub(crate) struct ClusterHealthJson {
     steps: Vec<RepairStep>,
     /// What the evidence shows, in about one line, by the name of the problem. Not every problem has an entry.
     causes: BTreeMap<String, String>,
-    /// Sentences about what is no problem, but may be a mistake; absent if there are none.
+    /// Sentences about what is not a problem, but may be a mistake; absent if there are none.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
     /// The state of a decommission, rebalance or change of replication factors in one line; absent if none is requested.

@@ -215,7 +215,7 @@ query_parameters! {
 pub(crate) struct Deltas {
     /// Send this as after of the next request. It also names the log, so a lost change leads to a full state.
     cursor: String,
-    /// The same as a number, for clients of earlier releases. It is the end offset, except after a recovery and between the
+    /// The cursor as a number, for clients of earlier releases. It is the end offset, except after a recovery and between the
     /// pages of a full state.
     next: i64,
     /// Log time of the last record below it.

@@ -175,7 +175,7 @@ fn count_out_of_sync_replicas(
 pub(crate) struct AclEntryJson {
     /// Its id.
     id: String,
-    /// The same in words.
+    /// The entry in words.
     text: String,
     /// The principal that it applies to.
     principal: String,
@@ -232,7 +232,7 @@ query_parameters! {
         list: ListQuery,
         /// Only entries that apply to this topic, also by a prefix or to all topics.
         topic: Option<String> = Text,
-        /// The same for a group.
+        /// The filter like topic, but for a group.
         group: Option<String> = Text,
         /// Only entries that apply to this principal, like User:alice, also those for all users.
         principal: Option<String> = Text,

@@ -131,7 +131,7 @@ pub(crate) struct BrokerJson {
 }
 
 impl BrokerJson {
-    /// The same with the numbers of its replicas and leaders.
+    /// This broker with the numbers of its replicas and leaders.
     pub(crate) fn with_counts(
         self,
         image: &Image,

@@ -148,7 +148,7 @@ struct TopicJson {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>)]
     bytes: Option<Option<u64>>,
-    /// The same for all replicas; null: some replica has not reported.
+    /// The sum of the sizes for all replicas; null: some replica has not reported.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>)]
     disk_bytes: Option<Option<u64>>,

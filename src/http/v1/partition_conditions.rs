@@ -58,7 +58,7 @@ pub(crate) const NAMES: [&str; TABLE.len()] = {
     names
 };
 
-/// The same as a JSON schema.
+/// The names of the conditions as a JSON schema.
 pub(crate) const SCHEMA: &str = r#"{"type": "string", "enum": ["offline", "under_min_isr", "under_replicated",
     "reassigning", "one_rack", "at_min_isr", "not_preferred", "unclean_election", "no_spare_replica"]}"#;
 

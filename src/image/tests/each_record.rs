@@ -12,7 +12,7 @@ fn image_with_broker() -> ImageBuilder {
     builder
 }
 
-/// The same with a topic `t` of one partition on brokers 1 and 2.
+/// Works like `image_with_broker`, but with a topic `t` of one partition on brokers 1 and 2.
 fn image_with_topic() -> ImageBuilder {
     let mut builder = image_with_broker();
     builder.apply_record(TopicRecord { name: "t".to_owned(), topic_id: topic_id(0) });

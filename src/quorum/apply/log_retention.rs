@@ -31,7 +31,7 @@ use crate::time_and_random::{Clock, Ticks};
 
 /// How often both decisions are made.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// The same while a writer could use up the free space in the meantime.
+/// How often both decisions are made while a writer could use up the free space in the meantime.
 const SHORT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// No writer adds more than this to the disk in [`CHECK_INTERVAL`].
 const WRITTEN_BYTES_MAX: u64 = 512 * 1024 * 1024;

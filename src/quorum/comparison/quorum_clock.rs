@@ -37,7 +37,7 @@ const READING_AGE_MAX_MS: i64 = 10_000;
 const MAJORITY_TIMEOUT_MS: i64 = 5_000;
 /// The time is reliable when several voters have agreed on it for this long.
 const RELIABLE_AFTER_MS: i64 = 30_000;
-/// The same for a node with no other clock to compare. A host that boots with a wrong clock has set it by then.
+/// The time until the clock is reliable, for a node with no other clock to compare. A host that boots with a wrong clock has set it by then.
 const RELIABLE_ALONE_AFTER_MS: i64 = 300_000;
 /// Maximum number of nodes whose clocks are kept. A quorum has far fewer.
 const PEERS_MAX: usize = 1_000;

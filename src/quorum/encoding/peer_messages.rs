@@ -60,7 +60,7 @@ pub(crate) const UPDATE_ENDPOINTS: i16 = 20_006;
 pub(crate) const FORMATS: i16 = 20_007;
 /// Reports a shutdown, and asks whether the receiver is shutting down as well.
 pub(crate) const SHUTDOWN_NOTICE: i16 = 20_008;
-/// Fetches the log for a controller that is no member.
+/// Fetches the log for a controller that is not a member.
 pub(crate) const OBSERVE: i16 = 20_009;
 
 /// The version of each request.

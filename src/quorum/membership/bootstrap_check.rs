@@ -68,7 +68,7 @@ pub(crate) async fn query_voters(
     join_all(requests).await.into_iter().collect()
 }
 
-/// The voters that answer and have a log, for a process that is no member of the quorum. It tries their old
+/// The voters that answer and have a log, for a process that is not a member of the quorum. It tries their old
 /// and their configured addresses.
 pub async fn voters_with_log(
     settings: &Settings,

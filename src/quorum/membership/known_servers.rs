@@ -135,7 +135,7 @@ async fn connect_at(
     Ok(KnownServer { connection, key: reply.identity, has_log: !hello.is_empty })
 }
 
-/// Compares this node's log with those of all known servers but `skipped`. A server that does not answer is no problem.
+/// Compares this node's log with those of all known servers but `skipped`. A server that does not answer is not a problem.
 pub(super) fn compare_logs(
     identities: &PeerIdentities,
     log: &RaftLog,

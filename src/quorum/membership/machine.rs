@@ -9,7 +9,7 @@
 //!    id of a lost one takes a new id (`reused_directory_id.rs`).
 //! 3. A node asks to be added if it takes the place of a voter, or joins automatically. Any other node observes.
 //! 4. A process that has served as a voter never asks to be added.
-//! 5. Every node compares its log with those of the servers that it knows and that are no members.
+//! 5. Every node compares its log with those of the servers that it knows and that are not members.
 //!
 //! The leader's part is `repairs.rs`. It changes the voters only if those that remain can commit (`membership_change.rs`).
 
@@ -44,14 +44,14 @@ pub(super) enum Stage {
     Empty,
     /// It is an initial voter, and may begin a log.
     Forming,
-    /// It copies the log, and is no member.
+    /// It copies the log, and is not a member.
     Observer,
     /// It takes the place of a voter, or the leader has begun to add it.
     Joining,
     Voter,
     /// This process has been a voter. It observes.
     Removed,
-    /// It is no member, and all servers that have a log have another one.
+    /// It is not a member, and all servers that have a log have another one.
     Diverged,
 }
 

@@ -84,7 +84,7 @@ impl MembershipChanges {
         guard.map_err(|_| refusal::voters_not_ready())
     }
 
-    /// The same for a removal. It ends the wait for a learner that is to be removed, which can last for minutes.
+    /// Works like `begin_change`, but for a removal. It ends the wait for a learner that is to be removed, which can last for minutes.
     pub(crate) async fn begin_removal(
         &self,
         id: u64,

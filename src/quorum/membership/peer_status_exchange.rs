@@ -33,7 +33,7 @@ use crate::quorum::peers::peer_identities::PeerIdentities;
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// No new format comes into use for this time after a member was removed. A node with a new directory is removed and added again,
-/// and can still run the previous release. It is no member only during one commit, because its addition takes effect when it is appended.
+/// and can still run the previous release. It is not a member only during one commit, because its addition takes effect when it is appended.
 const REJOIN_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// After this many failed connections in a row a follower reports that to its leader, and logs it.

@@ -47,7 +47,7 @@ impl OfflineLog {
         Self::read_with(directory, newest_format, clock, false).await
     }
 
-    /// The same. With `may_fall_back`, a log that cannot be applied to its newest snapshot is read from an older one,
+    /// Works like `read`. With `may_fall_back`, a log that cannot be applied to its newest snapshot is read from an older one,
     /// or only up to the batch that fails. The caller must show [`Self::fallback`] to the operator.
     pub(crate) async fn read_with(
         directory: &Path,

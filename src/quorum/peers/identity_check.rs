@@ -33,7 +33,7 @@ use crate::text_normalization;
 /// The clock never produces a term beyond this one: half of the epochs are left for elections.
 pub(crate) const CLOCK_TERM_MAX: u64 = 1 << 30;
 
-/// A term that is this far above the node's own, and above all that the clock produces, is no accident:
+/// A term that is this far above the node's own, and above all that the clock produces, is not an accident:
 /// elections would need days for it.
 const TERM_JUMP_MAX: u64 = 1_000_000;
 

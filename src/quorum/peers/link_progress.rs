@@ -132,7 +132,7 @@ impl Link {
         times.map_or(Duration::ZERO, |(entries, (first, last))| last - entries.sent_at.max(first))
     }
 
-    /// The same beyond the time for their bytes.
+    /// For how long the oldest entries have been in the network beyond the time for their bytes.
     pub(crate) fn overdue_time(&self) -> Duration {
         let entries = self.awaited_entries.as_ref();
         let moving_entries = entries.filter(|it| it.dead_connection_count < DEAD_CONNECTIONS_MAX);

@@ -109,7 +109,7 @@ impl PeerConnection {
         self.send_versioned_request(key, peer_messages::request_version(key), body).await
     }
 
-    /// The same in another version than controllers use.
+    /// Works like `send_request`, but in another version than controllers use.
     pub(crate) async fn send_versioned_request(
         &mut self,
         key: i16,
@@ -194,7 +194,7 @@ impl PeerConnection {
         }
     }
 
-    /// The same, or the result of `next_request` if that comes first, once the last request is sent.
+    /// Works like `receive_response`, or the result of `next_request` if that comes first, once the last request is sent.
     pub(crate) async fn receive_unless_interrupted<M>(
         &mut self,
         correlation: i32,

@@ -58,7 +58,7 @@ impl SnapshotFiles {
         Self::open_with(directory, summary, None)
     }
 
-    /// The same. With `verified_checkpoint` it can be sent to a peer.
+    /// Works like `open`. With `verified_checkpoint` it can be sent to a peer.
     pub(super) fn open_with(
         directory: &Path,
         summary: &SnapshotSummary,

@@ -42,7 +42,7 @@ impl<'a> BrokerValues<'a> {
         Self { local_file, ..Self::without_file(view.image) }
     }
 
-    /// The same for a command, which has no file of a node.
+    /// The defaults for a command, which has no file of a node.
     pub(crate) fn without_file(image: &'a Image) -> Self {
         let config = |id| Some((id, image.config(&ConfigResource::broker(id))?));
         Self {

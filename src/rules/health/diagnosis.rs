@@ -20,7 +20,7 @@ pub(super) struct Diagnosis {
 }
 
 impl ProblemKind {
-    /// A problem of so many objects, of which these are the first. It is no problem if the count is 0.
+    /// A problem of so many objects, of which these are the first. It is not a problem if the count is 0.
     pub(super) fn of(self, count: usize, objects: impl IntoIterator<Item = String>) -> Diagnosis {
         let row = self.row();
         let subject = match count {
@@ -57,7 +57,7 @@ impl ProblemKind {
         self.of_names(ids.into_iter().map(|id| id.0))
     }
 
-    /// The same, with these actions at all of the nodes.
+    /// Works like `of_names`, with these actions at all of the nodes.
     pub(super) fn with_actions_at(
         self,
         ids: &[BrokerId],

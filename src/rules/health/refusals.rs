@@ -1,7 +1,7 @@
 //! The problems that follow from refused requests: brokers that cannot register, and internal topics that cannot be created.
 //!
 //! Any client can send a request with the id of a broker. So a denial is a lockout only if its principal has acted as a broker,
-//! and no longer may. Any other denial is a claim of that id, which is no problem and has no remedy.
+//! and no longer may. Any other denial is a claim of that id, which is not a problem and has no remedy.
 
 use std::collections::{BTreeMap, BTreeSet};
 

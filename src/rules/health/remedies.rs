@@ -49,7 +49,7 @@ impl RemedyAction {
         (!targets.is_empty()).then(|| Remedy { targets, ..self.into() })
     }
 
-    /// The same with a detail for its texts, which can quote a client.
+    /// Works like `at`, but with a detail for its texts, which can quote a client.
     pub(super) fn with_detail(
         self,
         targets: impl IntoIterator<Item = BrokerId>,

@@ -10,7 +10,7 @@ pub(super) enum ActionRisk {
     MovesLeaders,
     /// It loses nothing that other nodes lack, but cannot simply be undone. Its text has a condition.
     Fallback,
-    /// The same, and it can lose this.
+    /// It is a fallback, and it can lose this.
     Loses(&'static str),
 }
 

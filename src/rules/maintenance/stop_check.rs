@@ -126,7 +126,7 @@ impl StopCheck<'_> {
         self.report_with_causes(view, &BrokerDoubts::new())
     }
 
-    /// The same, with the causes for which the unresponsive brokers count as stopped.
+    /// Works like `report`, with the causes for which the unresponsive brokers count as stopped.
     pub(crate) fn report_with_causes(
         &self,
         view: &ReadContext<'_>,

@@ -93,11 +93,11 @@ pub struct BrokerMoves {
     pub replicas_after: usize,
     /// The partitions that it leads.
     pub leaders: usize,
-    /// The same afterwards.
+    /// The partitions that it leads afterwards.
     pub leaders_after: usize,
     /// The size of its replicas.
     pub bytes: Option<u64>,
-    /// The same afterwards.
+    /// The size of its replicas afterwards.
     pub bytes_after: Option<u64>,
 }
 

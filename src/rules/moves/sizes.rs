@@ -109,7 +109,7 @@ impl ReplicaSizes {
         self.of_topic(topic)(index)
     }
 
-    /// The same for the partitions of one topic.
+    /// Works like `bytes`, but for the partitions of one topic.
     pub fn of_topic(&self, topic: TopicId) -> impl Fn(PartitionIndex) -> u64 {
         let sizes = self.partition_bytes.get(&topic);
         move |index| sizes.and_then(|sizes| sizes.get(&index)).copied().unwrap_or(0)

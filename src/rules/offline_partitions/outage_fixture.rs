@@ -26,9 +26,9 @@ use crate::rules::{BrokerChangePlan, Decision, broker_changes, periodic_tasks};
 pub(super) enum Replica {
     /// It has a log with this start offset, and with these epochs, each with its end offset.
     Log(i64, &'static [(Epoch, i64)]),
-    /// The same, and it knows that all its records are committed.
+    /// It has such a log, and it knows that all its records are committed.
     CommittedLog(i64, &'static [(Epoch, i64)]),
-    /// The same as `Log`, after it has forgotten a deletion of records.
+    /// It answers as `Log`, after it has forgotten a deletion of records.
     LogWithOldStart(i64, &'static [(Epoch, i64)]),
     /// It has a log without records and epochs at this offset.
     Empty(i64),
@@ -57,7 +57,7 @@ pub(super) fn with_partition(replicas: &[i32], test: impl Fn(Outage)) {
     }
 }
 
-/// The same after brokers 1, 2 and 3 have lost power in this order. They have led the epochs 0, 1 and 2.
+/// Works like `with_partition`, but after brokers 1, 2 and 3 have lost power in this order. They have led the epochs 0, 1 and 2.
 pub(super) fn with_outage(test: impl Fn(Outage)) {
     with_partition(&[1, 2, 3], |mut outage| {
         (1..=3).for_each(|id| outage.fence(id));

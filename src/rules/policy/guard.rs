@@ -218,7 +218,7 @@ impl<'a> PolicyGuard<'a> {
         decision.with_live(SoftStateChange::PolicyViolated(self.violations.into_values().collect()))
     }
 
-    /// The same for a request that can only validate. Then nothing is logged or counted.
+    /// Works like `save_in`, but for a request that can only validate. Then nothing is logged or counted.
     pub fn save_unless_validate_only<R>(
         self,
         validate_only: bool,

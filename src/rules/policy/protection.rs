@@ -262,7 +262,7 @@ impl<'a> ProtectionCheck<'a> {
         })
     }
 
-    /// The same with these values of the dynamic layers.
+    /// Works like `default_on`, but with these values of the dynamic layers.
     fn default_in_layers<'v>(
         &self,
         key: &'static ConfigKey,

@@ -66,7 +66,7 @@ enum Atom {
     Char(char),
     /// One of these letters, or all others.
     Set(&'static [Range], bool),
-    /// The same by the name of a category.
+    /// A set of letters by the name of a category.
     Category(String, bool),
     /// No letter.
     Anchor(char),

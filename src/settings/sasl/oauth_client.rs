@@ -55,7 +55,7 @@ pub enum OauthClientAuth {
         /// Where the statement is; read for each token.
         file: PathBuf,
     },
-    /// The same, which is itself exchanged for a token (RFC 7523, 2.1): `JwtBearerJwtRetriever`.
+    /// A statement in a file, which is itself exchanged for a token (RFC 7523, 2.1): `JwtBearerJwtRetriever`.
     Exchange(PathBuf),
     /// A file with a token needs none.
     None,

@@ -54,7 +54,7 @@ impl StoreFixture {
         store
     }
 
-    /// The same store as keytool writes it.
+    /// A key store as keytool writes it.
     fn keytool_store(&self, name: &str, kind: &str, extra_args: &[&str]) -> String {
         let from = self.pkcs12_store(&format!("{name}.from"), &[]);
         let store = file_path(&self.folder, name);

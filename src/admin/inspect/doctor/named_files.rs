@@ -33,7 +33,7 @@ pub(super) fn files_read_later(settings: &Settings) -> BTreeSet<(&'static str, P
     files
 }
 
-/// Another program may still create such a file, so its absence is no error.
+/// Another program may still create such a file, so its absence is not an error.
 pub(super) fn check_files(findings: &mut Findings, settings: &Settings) {
     for (key, file) in files_read_later(settings) {
         if let Err(error) = read_small_file(&file) {

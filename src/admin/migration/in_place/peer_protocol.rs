@@ -45,7 +45,7 @@ const CHUNK_BYTES_MAX: u64 = 4 * 1024 * 1024;
 const CONNECTIONS_MAX: usize = 256;
 /// A connection is closed if it sends no first request for this long, or only a part of any request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same for each further request. The last response may still be on its way through a slow link.
+/// A connection gets this time for each further request. The last response may still be on its way through a slow link.
 const NEXT_REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 /// Pause after a connection could not be accepted.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);

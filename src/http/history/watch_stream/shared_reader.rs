@@ -153,7 +153,7 @@ impl SharedLogReader {
         latest_part.text_for_filter(log, filter, folds, ids).ok()
     }
 
-    /// The same with old values. The text is not shared, so that other streams do not wait for a past state.
+    /// Works like `render_next_part`, but with old values. The text is not shared, so that other streams do not wait for a past state.
     pub(super) async fn render_with_old_values(
         &self,
         from: Offset,

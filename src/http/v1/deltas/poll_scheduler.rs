@@ -82,7 +82,7 @@ impl PollScheduler {
         Ok(self.0.long_search_queue.run(search).await?)
     }
 
-    /// The same response, but each piece of its body after the first one is made in another turn.
+    /// Returns an equal response, but each piece of its body after the first one is made in another turn.
     pub(in crate::http) fn throttle_response_body(&self, response: Response) -> Response {
         response.map(|body| {
             let start = (body.into_data_stream(), self.clone(), 0);
