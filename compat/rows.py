@@ -1,4 +1,4 @@
-"""Cases that print rows: what is compared row by row, and stands in the tables of README.md and METHODS.md.
+"""Cases that print rows: what is compared row by row, and stands in the tables of METHODS.md.
 
     rows.py compare CASE SUBJECT ENTRY_POINT ACTUAL [--rewrite]
         fails if a row differs from what Apache said, without a reason, or is missing, or is too many
@@ -195,17 +195,15 @@ def contents(name):
 
 
 def tables(args):
-    stale, shown = [], set()
-    for name in ("README.md", "METHODS.md"):
-        text = read(COMPAT, name)
-        shown |= set(re.findall(r"<!-- rows: ([\w-]+) -->", text))
-        new = generated(text, contents)
-        if new != text and args.write:
-            with open(os.path.join(COMPAT, name), "w") as file:
-                file.write(new)
-        elif new != text:
-            stale.append(name)
-            print("".join(difflib.unified_diff(text.splitlines(1), new.splitlines(1), name, "as the cases are", n=0)), end="")
+    text = read(COMPAT, "METHODS.md")
+    shown = set(re.findall(r"<!-- rows: ([\w-]+) -->", text))
+    new = generated(text, contents)
+    stale = new != text and not args.write
+    if stale:
+        print("".join(difflib.unified_diff(text.splitlines(1), new.splitlines(1), "METHODS.md", "as the cases are", n=0)), end="")
+    elif new != text:
+        with open(os.path.join(COMPAT, "METHODS.md"), "w") as file:
+            file.write(new)
     missing = {os.path.basename(case) for case in cases()} - shown
     for name in sorted(missing):
         print(f"no table shows the case {name}")

@@ -1,5 +1,5 @@
 //! A deterministic simulation of real nodes: the quorum with openraft and fjall, the controller, the Kafka listener and the health,
-//! with the shipped timeouts. tests/README.md says what it covers.
+//! with the shipped timeouts. README.md says what it covers.
 //!
 //! | part | files |
 //! |---|---|

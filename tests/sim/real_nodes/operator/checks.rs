@@ -201,7 +201,7 @@ impl Operator<'_> {
         self.complete_quorum().await;
     }
 
-    /// Starts the other members on their directories, or on empty ones. Then it adds the listed nodes that are no voters.
+    /// Starts the other members on their directories, or on empty ones. Then it adds the listed nodes that are not voters.
     async fn complete_quorum(&self) {
         let members = self.observed.borrow().committed.directories.clone();
         for (node_id, id) in members {

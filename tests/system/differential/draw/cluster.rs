@@ -37,7 +37,7 @@ pub(crate) fn draw_describe_quorum(generator: &mut Generator<'_>) -> Result<Enco
     EncodedRequest::new(&request, version)
 }
 
-/// ControllerRegistration of a controller that is no voter.
+/// ControllerRegistration of a controller that is not a voter.
 pub(crate) fn draw_register_controller(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let mut request = controller_registration(generator);
     request.listeners.truncate(generator.pick_one(&[1, 1, 0]));
@@ -66,7 +66,7 @@ fn controller_registration(generator: &mut Generator<'_>) -> ControllerRegistrat
         .with_name(str_bytes("metadata.version"))
         .with_min_supported_version(7)
         .with_max_supported_version(33);
-    // Before a controller can be unregistered, only Kafka lets one that is no voter block a feature.
+    // Before a controller can be unregistered, only Kafka lets one that is not a voter block a feature.
     let level = generator.image.features().level(METADATA_VERSION);
     let other_features = FEATURES.iter().filter(|feature| feature.name != METADATA_VERSION);
     let other_features =
