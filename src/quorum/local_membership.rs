@@ -34,7 +34,7 @@ impl LocalMembership {
     }
 
     /// Whether this node can take part only after a leader has added it again.
-    pub(crate) fn is_excluded(self) -> bool {
+    pub(crate) fn must_be_added_again(self) -> bool {
         self.is_removed || self.effective == VotingStatus::OtherDirectory
     }
 
@@ -45,7 +45,8 @@ impl LocalMembership {
     /// must have this node. A leader that has removed itself is the exception until that change is
     /// committed, because it may be the only node with the entry.
     pub(crate) fn may_campaign(self) -> bool {
-        !self.is_excluded() && (self.effective.is_member() || self.committed == VotingStatus::Voter)
+        !self.must_be_added_again()
+            && (self.effective.is_member() || self.committed == VotingStatus::Voter)
     }
 }
 
@@ -71,8 +72,8 @@ struct Members {
 
 /// What [`KnownMembership::update`] has changed.
 pub(crate) struct MembershipChanges {
-    pub(crate) has_other_members: bool,
-    pub(crate) has_other_voters: bool,
+    pub(crate) have_members_changed: bool,
+    pub(crate) have_voters_changed: bool,
 }
 
 impl KnownMembership {
@@ -116,15 +117,15 @@ impl KnownMembership {
     /// Sets the effective membership.
     pub(crate) fn update(&self, membership: &Membership) -> MembershipChanges {
         let mut known = lock(&self.effective);
-        let has_other_members = !membership.nodes().eq(&known.nodes);
-        if has_other_members {
+        let have_members_changed = !membership.nodes().eq(&known.nodes);
+        if have_members_changed {
             known.nodes = membership.nodes().map(|(id, member)| (*id, member.clone())).collect();
         }
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
         debug_assert!(voters.iter().all(|id| known.nodes.contains_key(id)), "a voter is a member");
-        let has_other_voters = known.voters != voters;
+        let have_voters_changed = known.voters != voters;
         known.voters = voters;
-        MembershipChanges { has_other_members, has_other_voters }
+        MembershipChanges { have_members_changed, have_voters_changed }
     }
 
     /// Sets the committed membership. Returns whether this node has gained or lost its vote in it.

@@ -6,10 +6,10 @@
 //!
 //! | the election waits for | until |
 //! |---|---|
-//! | the answers of running replicas | 25 seconds after Kafka would elect |
+//! | the answers of running replicas | 25 seconds after Kafka would elect; 10 in an unclean election |
 //! | a replica that may have records which Kafka's choice has lost | `yakt.log.comparison.wait.ms` |
 //! | replicas that start together with a last leader that was only killed | 10 seconds |
-//! | a replica that may have records, if Kafka's choice has changed its directory and has reported no record | both answer, or an operator elects |
+//! | a replica that may have records, if Kafka's choice has changed its directory and has reported no record | Kafka's choice and each such replica answer, or an operator elects |
 //!
 //! Two marks in Kafka's records carry over a failover what a registration has shown. A replica whose directory has changed
 //! has the directory [`directory::REPLACED`]. Its log may be empty or complete, so the mark delays elections and decides

@@ -244,8 +244,9 @@ impl LeadershipMachine {
         now: Instant,
         actions: &mut Vec<LeadershipAction>,
     ) -> Option<Instant> {
-        let has_lease = self.lease.election_start(&self.limits) > now;
-        let mut campaign = self.take_campaign(node, has_lease, now);
+        // It has heard a leader lately, has just started, or gives a named successor its time.
+        let awaits_leader = self.lease.election_start(&self.limits) > now;
+        let mut campaign = self.take_campaign(node, awaits_leader, now);
         let is_only_voter = node.other_voters.is_empty();
         // openraft would ask only after the sync, and so end the election that this vote decides.
         let is_syncing_vote = node.newest_vote > Some(node.vote);
@@ -254,14 +255,14 @@ impl LeadershipMachine {
         if node.may_campaign && is_only_voter {
             // A leader that has removed itself has to commit that first.
             let leader = self.lease.leader_vote.map(|vote| vote.leader_id.voted_for);
-            let follows_another = has_lease && leader.is_some_and(|id| id != self.local_id);
+            let follows_another = awaits_leader && leader.is_some_and(|id| id != self.local_id);
             if !follows_another {
                 actions.push(LeadershipAction::ElectSelf);
             }
         } else if node.may_campaign && !is_syncing_vote {
             let turns = self.turns(node, now);
             if campaign.next_attempt(turns, &self.limits) <= now {
-                debug_assert!(!has_lease, "rule 1");
+                debug_assert!(!awaits_leader, "rule 1");
                 actions.push(LeadershipAction::AskForPreVotes);
                 campaign.note_attempt(now);
             }
@@ -269,7 +270,7 @@ impl LeadershipMachine {
         }
 
         // A node that must not lead counts the elections too, for the time when it may.
-        if !has_lease || campaign.is_election_running() {
+        if !awaits_leader || campaign.is_election_running() {
             self.role = Role::Candidate(campaign);
         }
         attempt_at
@@ -277,11 +278,16 @@ impl LeadershipMachine {
 
     /// Makes this node a follower, and returns its campaign with what has happened since the last
     /// step. A campaign ends with a new leader, or if the old one is heard before any election.
-    fn take_campaign(&mut self, node: &NodeSituation, has_lease: bool, now: Instant) -> Campaign {
+    fn take_campaign(
+        &mut self,
+        node: &NodeSituation,
+        awaits_leader: bool,
+        now: Instant,
+    ) -> Campaign {
         let (last_vote, last_leader) = self.last_votes;
         let leader = self.lease.leader_vote;
         let goes_on = |campaign: &Campaign| {
-            leader == last_leader && (!has_lease || campaign.is_election_running())
+            leader == last_leader && (!awaits_leader || campaign.is_election_running())
         };
         let mut campaign = match std::mem::replace(&mut self.role, Role::Follower) {
             Role::Candidate(campaign) if goes_on(&campaign) => campaign,

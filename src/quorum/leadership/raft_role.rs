@@ -97,16 +97,16 @@ impl RoleReporter {
         }
         self.identities.set_committed_membership(committed);
         self.identities.note(MemberEvent::Leader(leader));
-        let is_excluded = self.identities.membership().local().is_excluded();
+        let must_be_added_again = self.identities.membership().local().must_be_added_again();
         if is_removed && !self.is_exclusion_logged {
             tracing::warn!("this node was removed from the quorum");
-        } else if is_excluded && !self.is_exclusion_logged {
+        } else if must_be_added_again && !self.is_exclusion_logged {
             tracing::error!(
                 "the directory id differs from the one in the voter set: this node cannot vote or \
                  lead until the leader adds it again"
             );
         }
-        self.is_exclusion_logged = is_excluded;
+        self.is_exclusion_logged = must_be_added_again;
     }
 
     fn log_voter_changes(&mut self) {

@@ -66,7 +66,8 @@ impl MembershipDriver {
             nearby_log: nearby_log.map(|log| log.describe()),
             initial_voter_count: if is_initial { self.initial_members.len() } else { 0 },
             is_formatted_by_administrator: settings.is_formatted_by_administrator,
-            is_expected: self.log.last_log_id().is_none() && (is_initial || settings.log_was_lost),
+            is_expected_to_vote: self.log.last_log_id().is_none()
+                && (is_initial || settings.log_was_lost),
             joins_automatically: settings.controller_quorum_auto_join_enable,
             sends_secret: security.sends_secret(),
             leader_wait: quorum_bootstrap::leader_wait_time(settings, security.needs_handshake()),

@@ -113,7 +113,7 @@ pub(super) struct MemberSetup {
     pub(super) initial_voter_count: usize,
     pub(super) is_formatted_by_administrator: bool,
     /// It starts without a log, and is an initial voter or has lost its log.
-    pub(super) is_expected: bool,
+    pub(super) is_expected_to_vote: bool,
     pub(super) joins_automatically: bool,
     /// Its login gives a password or a token to the server.
     pub(super) sends_secret: bool,
@@ -155,8 +155,9 @@ pub(super) struct MembershipMachine {
     /// Whether that survey lets this node begin the log.
     may_begin: bool,
     has_asked_to_join: bool,
-    /// It takes the place of a voter, by its setup or by the call of a leader.
-    is_expected: bool,
+    /// Its setup or the call of a leader shows that the voters include its node id. If a log
+    /// exists already, this node takes the place of that voter.
+    is_expected_to_vote: bool,
     /// A task without an entry may begin at once.
     tasks: BTreeMap<MemberTask, TaskState>,
     pause: Duration,
@@ -172,7 +173,7 @@ impl MembershipMachine {
             survey: None,
             may_begin: false,
             has_asked_to_join: false,
-            is_expected: setup.is_expected,
+            is_expected_to_vote: setup.is_expected_to_vote,
             tasks: BTreeMap::new(),
             pause: PAUSE_MIN,
             has_leader: false,
@@ -184,7 +185,7 @@ impl MembershipMachine {
 
     /// The tasks that begin now.
     pub(super) fn step(&mut self, facts: &MemberFacts, now: Instant) -> Vec<MemberTask> {
-        self.is_expected |= facts.signs.is_called_as_member;
+        self.is_expected_to_vote |= facts.signs.is_called_as_member;
         if facts.has_leader {
             self.leader_seen_at = now;
         }
@@ -234,7 +235,7 @@ impl MembershipMachine {
             Stage::Removed
         } else if sees_only_other_logs && !facts.has_leader {
             Stage::Diverged
-        } else if self.is_expected {
+        } else if self.is_expected_to_vote {
             Stage::Joining
         } else if facts.has_log {
             Stage::Observer
@@ -322,7 +323,7 @@ impl MembershipMachine {
             }
             // The member with this node's id is its lost directory, whose place it takes.
             TaskOutcome::IdInUse if self.setup.joins_automatically => {
-                self.is_expected = true;
+                self.is_expected_to_vote = true;
                 return None;
             }
             TaskOutcome::IdInUse => (NO_MEMBER, "another node has its node.id".to_owned().into()),
@@ -397,7 +398,7 @@ impl MembershipMachine {
         // node must have its committed vote by then, or the quorum could lose its majority.
         let may_replace_voter = match self.stage {
             Stage::Joining => true,
-            Stage::Voter => self.is_expected,
+            Stage::Voter => self.is_expected_to_vote,
             Stage::Empty => facts.signs.log_holder.is_some(),
             _ => false,
         };

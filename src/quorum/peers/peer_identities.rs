@@ -181,11 +181,13 @@ impl PeerIdentities {
     /// Sets the effective membership.
     pub(crate) fn set_membership(&self, membership: &Membership) {
         let changes = self.0.membership.update(membership);
-        if changes.has_other_voters {
+        if changes.have_voters_changed {
             // The first leader of a new quorum needs the clocks of the others before it writes.
             self.0.exchange_signal.notify_one();
         }
-        self.0.signs.send_if_modified(|_| changes.has_other_members || changes.has_other_voters);
+        self.0
+            .signs
+            .send_if_modified(|_| changes.have_members_changed || changes.have_voters_changed);
     }
 
     pub(crate) fn set_committed_membership(&self, membership: &Membership) {

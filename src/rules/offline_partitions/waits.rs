@@ -28,7 +28,8 @@ impl Candidates<'_> {
         choice: &Candidate<'_>,
         unclean: UncleanElection,
     ) -> Option<LimitedWait> {
-        // Each variable that ends in `_left` is the remaining time of one reason to wait.
+        // Each variable that ends in `_left` is the remaining time of one reason to wait. It is 0 or
+        // less if the reason does not apply, and `i64::MAX` if it sets no limit.
         let query_left = self.query_time_left(unclean);
         let comparison_left = self.comparison_time_left(choice, unclean);
         let recovery_left = self.recovery_time_left(choice, unclean);
@@ -43,16 +44,17 @@ impl Candidates<'_> {
         let has_other_log = self.iter().any(|it| it.log.is_some() && it.broker != choice.broker);
 
         let time_left = |replica: &Candidate<'_>| {
-            // Only these replicas can have records that Kafka's choice had not flushed yet.
+            // A broker gets time to return only if it can have records that Kafka's choice had not
+            // flushed yet.
             let is_recent = replica.last_sync.ms_before_outage <= self.last_minute_ms();
-            let saving_left = if is_recent || replica.is_complete { recovery_left } else { 0 };
+            let return_left = if is_recent || replica.is_complete { recovery_left } else { 0 };
             let is_choice = replica.broker == choice.broker;
             let time_left = if !replica.is_answer_expected {
                 let may_bring_log = replica.can_return && replica.log.is_none();
-                if may_bring_log { saving_left.max(confirmation_left) } else { 0 }
+                if may_bring_log { return_left.max(confirmation_left) } else { 0 }
             } else if !is_choice {
                 // A replica that has returned within its limit gets the time for its answer.
-                query_left.min(comparison_left.max(saving_left))
+                query_left.min(comparison_left.max(return_left))
             } else if replica.log.is_none() && has_other_log {
                 // The log of Kafka's choice matters only if there is another one to compare.
                 choice_left
@@ -70,8 +72,8 @@ impl Candidates<'_> {
         let controller_ms = self.ctx.soft_state.leadership_ms(self.ctx.ticks);
         let running = self.iter().filter(|replica| replica.is_running);
         let queried_ms = running.map(|it| self.unchanged_ms(it)).fold(controller_ms, i64::min);
-        let is_automatic = unclean == UncleanElection::Forbidden;
-        if is_automatic { ANSWER_WAIT_MS } else { SHORT_ANSWER_WAIT_MS }.saturating_sub(queried_ms)
+        let avoids_loss = unclean == UncleanElection::Forbidden;
+        if avoids_loss { ANSWER_WAIT_MS } else { SHORT_ANSWER_WAIT_MS }.saturating_sub(queried_ms)
     }
 
     /// The time for the whole comparison, which counts from the moment when Kafka would elect. So

@@ -23,7 +23,7 @@ impl Node {
     }
 
     fn sole_voter() -> Self {
-        Self::new(|setup| (setup.initial_voter_count, setup.is_expected) = (1, true))
+        Self::new(|setup| (setup.initial_voter_count, setup.is_expected_to_vote) = (1, true))
     }
 
     fn following(mut self, status: VotingStatus) -> Self {
@@ -115,7 +115,7 @@ fn nearby_log_ends_a_sole_voter_and_makes_other_voters_wait() {
 #[test]
 fn reused_or_excluded_directory_id_is_renewed_before_the_node_joins() {
     for event in [MemberEvent::DirectoryIdReused, MemberEvent::DirectoryExcluded] {
-        let mut node = Node::new(|setup| setup.is_expected = true).after(event);
+        let mut node = Node::new(|setup| setup.is_expected_to_vote = true).after(event);
         node.facts.signs.is_listening = false;
         assert_eq!(node.step(), [CompareLogs]);
         let mut node = node.after(MemberEvent::Listening);
@@ -154,7 +154,8 @@ fn automatic_join_observes_after_a_request_and_replaces_a_member_with_its_id() {
 
 #[test]
 fn removed_voter_never_asks_to_join() {
-    let node = Node::new(|setup| (setup.joins_automatically, setup.is_expected) = (true, true));
+    let node =
+        Node::new(|setup| (setup.joins_automatically, setup.is_expected_to_vote) = (true, true));
     let mut node = node.following(VotingStatus::Absent).after(MemberEvent::ServedAsVoter);
     assert_eq!(node.step(), [Observe, CompareLogs]);
     assert_eq!(node.finish(Observe, TaskOutcome::IdInUse), None);
@@ -226,7 +227,7 @@ fn pauses_double_and_end_with_the_loss_of_the_leader() {
 
 #[test]
 fn node_that_may_replace_a_voter_starts_only_with_its_vote() {
-    let expected = || Node::new(|setup| setup.is_expected = true);
+    let expected = || Node::new(|setup| setup.is_expected_to_vote = true);
     for mut node in [
         expected(),
         expected().following(VotingStatus::Voter),
