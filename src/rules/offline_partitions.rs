@@ -8,7 +8,7 @@
 //! |---|---|
 //! | the answers of running replicas | 25 seconds after Kafka would elect; 10 in an unclean election |
 //! | a replica that may have records which Kafka's choice has lost | `yakt.log.comparison.wait.ms` |
-//! | replicas that start together with a last leader that was only killed | 10 seconds |
+//! | replicas that were killed, or are starting, together with a last leader that was only killed | 10 seconds |
 //! | a replica that may have records, if Kafka's choice has changed its directory and has reported no record | Kafka's choice and each such replica answer, or an operator elects |
 //!
 //! Two marks in Kafka's records carry over a failover what a registration has shown. A replica whose directory has changed
@@ -31,7 +31,6 @@ use self::unclean_setting::UncleanSince;
 use self::waits::LimitedWait;
 use super::leader_eligibility::is_online;
 use super::replica_logs::ReplicaLog;
-use super::replica_logs::isr_history::LastSync;
 use super::{DecisionContext, ReadContext};
 use crate::ids::{BrokerId, Offset, Uuid, directory};
 use crate::image::{Partition, PartitionView};
@@ -190,10 +189,7 @@ impl Candidates<'_> {
     /// own, so starts differ. But no answer tells retention from DeleteRecords, or from segments that were deleted by hand.
     fn has_acceptable_start(&self, candidate: &Candidate<'_>, other: &Candidate<'_>) -> bool {
         let Some((log, other_log)) = candidate.log.zip(other.log) else { return false };
-        let LastSync { was_fenced, ms_before_outage, .. } = candidate.last_sync;
-        // It left the ISR because its broker failed, at about the same time as the last leader.
-        let has_failed_together =
-            was_fenced && ms_before_outage < self.ctx.settings.broker_session_timeout_ms / 2;
+        let has_failed_together = self.has_failed_with_leader(candidate);
 
         // An earlier start could bring back records that DeleteRecords has removed. That request
         // waits for all unfenced replicas, and a last leader without power was silent for a whole

@@ -139,6 +139,21 @@ impl<'a> Candidates<'a> {
             && known.is_some_and(|(history, broker)| history.is_starting(broker.id, broker.epoch))
     }
 
+    /// Whether this broker has crashed together with the last leader, on a host that still ran.
+    pub(super) fn was_killed_with_leader(&self, candidate: &Candidate<'_>) -> bool {
+        let known = self.history().zip(self.ctx.image.broker(candidate.broker));
+        let was_killed = known.is_some_and(|(history, broker)| {
+            !broker.in_controlled_shutdown && history.has_host_survived(self.partition, broker.id)
+        });
+        was_killed && candidate.can_return && self.has_failed_with_leader(candidate)
+    }
+
+    /// Whether it left the ISR because its broker failed, at about the same time as the last leader.
+    pub(super) fn has_failed_with_leader(&self, candidate: &Candidate<'_>) -> bool {
+        let LastSync { was_fenced, ms_before_outage, .. } = candidate.last_sync;
+        was_fenced && ms_before_outage < self.ctx.settings.broker_session_timeout_ms / 2
+    }
+
     /// Whether this is the last leader, and only its process has failed.
     pub(super) fn has_kept_host_and_directory(&self, candidate: &Candidate<'_>) -> bool {
         candidate.is_last_leader && !candidate.has_new_directory && self.has_host_survived()

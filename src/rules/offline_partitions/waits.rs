@@ -112,9 +112,13 @@ impl Candidates<'_> {
     /// The time for brokers that start together with a last leader whose host has survived. Their
     /// answers can confirm that it is [intact](Self::is_intact), but only if none of them is missing.
     fn confirmation_time_left(&self, choice: &Candidate<'_>, unclean: UncleanElection) -> i64 {
+        // Brokers that are started at the same moment register some seconds apart.
+        let is_expected_soon = |replica: &Candidate<'_>| {
+            replica.is_running || self.is_starting(replica) || self.was_killed_with_leader(replica)
+        };
         let can_be_confirmed = unclean == UncleanElection::Forbidden
             && self.has_kept_host_and_directory(choice)
-            && self.iter().all(|replica| replica.is_running || self.is_starting(replica));
+            && self.iter().all(is_expected_soon);
         if !can_be_confirmed {
             return 0;
         }

@@ -57,17 +57,45 @@ fn election_of_a_last_leader_in_a_new_directory_is_unclean() {
 }
 
 #[test]
-fn starting_replicas_are_awaited_for_10_seconds_unless_another_is_down() {
+fn broker_that_registers_after_the_last_leader_is_unfenced_can_confirm() {
     with_killed_brokers(|mut outage| {
-        (1..=2).for_each(|id| outage.register(id, directory_id(id), false));
-        outage.start(3, FULL);
-        assert_eq!(outage.leader_after(9_999), None);
-        assert_eq!(outage.leader_after(1), Some(3));
-        assert!(is_reported_as_unclean(&mut outage));
+        for id in [3, 1, 2] {
+            assert_eq!(outage.leader_after(4_000), None, "before broker {id}");
+            outage.start(id, FULL);
+        }
+        assert_eq!(outage.leader(), Some(3));
+        assert!(!is_reported_as_unclean(&mut outage));
     });
-    with_killed_brokers(|mut outage| {
-        outage.register(1, directory_id(1), false);
-        outage.start(3, FULL);
-        assert!(is_reported_as_unclean(&mut outage));
-    });
+}
+
+#[test]
+fn killed_and_starting_replicas_are_awaited_for_10_seconds() {
+    for starting_count in 0..=2 {
+        with_killed_brokers(|mut outage| {
+            (1..=starting_count).for_each(|id| outage.register(id, directory_id(id), false));
+            outage.start(3, FULL);
+            assert_eq!(outage.leader_after(9_999), None);
+            assert_eq!(outage.leader_after(1), Some(3));
+            assert!(is_reported_as_unclean(&mut outage));
+        });
+    }
+}
+
+#[test]
+fn nothing_is_awaited_if_a_replica_has_failed_earlier_or_with_its_host() {
+    let faults: [fn(&mut Outage); 2] = [
+        |outage| outage.fence(1),
+        |outage| {
+            outage.kill(1);
+            assert_eq!(outage.leader_after(5_000), Some(2));
+        },
+    ];
+    for fault in faults {
+        with_partition(&[1, 2, 3], |mut outage| {
+            fault(&mut outage);
+            (2..=3).for_each(|id| outage.kill(id));
+            outage.start(3, FULL);
+            assert!(is_reported_as_unclean(&mut outage));
+        });
+    }
 }
