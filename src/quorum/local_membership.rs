@@ -71,7 +71,7 @@ struct Members {
 }
 
 /// What [`KnownMembership::update`] has changed.
-pub(crate) struct MembershipChanges {
+pub(crate) struct MembershipDifference {
     pub(crate) have_members_changed: bool,
     pub(crate) have_voters_changed: bool,
 }
@@ -115,7 +115,7 @@ impl KnownMembership {
     }
 
     /// Sets the effective membership.
-    pub(crate) fn update(&self, membership: &Membership) -> MembershipChanges {
+    pub(crate) fn update(&self, membership: &Membership) -> MembershipDifference {
         let mut known = lock(&self.effective);
         let have_members_changed = !membership.nodes().eq(&known.nodes);
         if have_members_changed {
@@ -125,7 +125,7 @@ impl KnownMembership {
         debug_assert!(voters.iter().all(|id| known.nodes.contains_key(id)), "a voter is a member");
         let have_voters_changed = known.voters != voters;
         known.voters = voters;
-        MembershipChanges { have_members_changed, have_voters_changed }
+        MembershipDifference { have_members_changed, have_voters_changed }
     }
 
     /// Sets the committed membership. Returns whether this node has gained or lost its vote in it.

@@ -94,6 +94,7 @@ fn nothing_is_awaited_if_a_replica_has_failed_earlier_or_with_its_host() {
         with_partition(&[1, 2, 3], |mut outage| {
             fault(&mut outage);
             (2..=3).for_each(|id| outage.kill(id));
+            assert_eq!(outage.leader(), None);
             outage.start(3, FULL);
             assert!(is_reported_as_unclean(&mut outage));
         });
