@@ -3,6 +3,7 @@
 import hashlib
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -24,7 +25,9 @@ def libs() -> Path:
     if not folder.exists():
         partial = folder.with_suffix(".part")
         goal = ["dependency:copy-dependencies", f"-DoutputDirectory={partial}"]
-        subprocess.run(["mvn", "-B", "-q", "-Dstyle.color=never", "-f", HERE / "pom.xml", *goal], check=True)
+        # Maven prints escape sequences even without colours, and a compat case compares its standard output.
+        command = ["mvn", "-B", "-q", "-Dstyle.color=never", "-f", HERE / "pom.xml", *goal]
+        subprocess.run(command, check=True, stdout=sys.stderr)
         partial.rename(folder)
     return folder
 
