@@ -61,6 +61,8 @@ class Site:
         self.partition_counts: dict[str, int] = {}
         self.acknowledged: dict[str, set[int]] = defaultdict(set)
         self.numbers = itertools.count()
+        # The status reports some events for ten minutes, which is longer than the next case takes.
+        self.past_problem: str | None = None
         hosts.move_to_hosts(cluster)
         login = {"security.protocol": "SSL", "ssl.truststore.type": "PEM", "ssl.truststore.location": self.authority.file}
         cluster.add_controllers(release, yakt_moves_client_config=cluster.write("login", login), **SETTINGS)
@@ -142,15 +144,14 @@ class Site:
             note(f"{what}; {len(text.split())} words:\n{text}")
         return text
 
-    def await_healthy(self, beside: str | None = None) -> None:
-        """`beside` names a problem that may remain."""
-        self.await_status(
-            "the status has no problem and no note",
-            lambda status: all(it["name"] == beside for it in status["problems"]) and "notes" not in status,
-        )
+    def has_problem(self, status: dict) -> bool:
+        return any(problem["name"] != self.past_problem for problem in status["problems"])
+
+    def await_healthy(self) -> None:
+        self.await_status("the status has no problem and no note", lambda it: not self.has_problem(it) and "notes" not in it)
 
     def await_note(self, text: str) -> None:
-        self.await_status(f"the note '{text}'", lambda it: not it["problems"] and text in str(it.get("notes")))
+        self.await_status(f"the note '{text}'", lambda it: not self.has_problem(it) and text in str(it.get("notes")))
 
     def await_remedy(self, action: str, targets: list[int]) -> dict:
         """Waits until this is the first step."""

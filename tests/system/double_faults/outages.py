@@ -206,6 +206,8 @@ def full_disk_on_each_broker(site: Site, topic: str) -> None:
         (site.disks(id)[0] / "other-file").unlink()
     for id in BROKERS:
         site.restart(id)
+    # A directory that has failed may have lost writes, so the election of its replica is unclean.
+    site.past_problem = "unclean_elections"
 
 
 # A case returns the number of records that its outage destroys, if there are any.
@@ -220,8 +222,7 @@ CASES = [
 def run_case(site: Site, case) -> None:
     note(f"{case.__name__}, {time.strftime('%T')}")
     destroyed = case(site, case.__name__.replace("_", "-")) or 0
-    # A directory that has failed may have lost writes, so the election of its replica is unclean.
-    site.await_healthy(beside="unclean_elections" if case is full_disk_on_each_broker else None)
+    site.await_healthy()
     lost, acknowledged = site.count_and_delete()
     say(f"{case.__name__}: {lost} of {acknowledged} acknowledged records are lost")
     assert lost == destroyed
