@@ -17,11 +17,7 @@ from harness.progress import note
 QUICK_EFFORT = Effort(repeats=1, idle_seconds=10)
 # The quick form runs a debug build on a busy machine, so it tests that the controllers recover, and not how fast.
 QUICK_MARGIN_SECONDS = 5
-# All processes, devices and mounts in these namespaces are removed when the first process exits.
-IN_NAMESPACES = [
-    *["unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"],
-    *["sh", "-c", 'mkdir -p /run/netns && mount -t tmpfs tmpfs /run/netns && exec "$0" "$@"'],
-]
+IN_NAMESPACES = Path(__file__).resolve().parents[1] / "harness/in-namespaces"
 
 
 def run_row(folder: Path, subject: str, row: Row, effort: Effort) -> None:
@@ -29,7 +25,7 @@ def run_row(folder: Path, subject: str, row: Row, effort: Effort) -> None:
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir(parents=True)
     program = Path(__file__).with_name("run_row.py")
-    command = [*IN_NAMESPACES, sys.executable, program, row.name, folder, str(effort.repeats), str(effort.idle_seconds)]
+    command = [IN_NAMESPACES, sys.executable, program, row.name, folder, str(effort.repeats), str(effort.idle_seconds)]
     with open(folder / "run.log", "w") as log:
         subprocess.run(command, check=False, stdout=log, stderr=log, env=os.environ | {"SUBJECT": subject})
     result = read_result(folder)

@@ -154,7 +154,9 @@ class Operator:
         self.properties = os.path.join(RUN, "operator.properties")
         with open(os.path.join(RUN, "operator.log"), "w") as log:
             java = [*shlex.split(os.environ["JAVA"]), "StrimziOperator", self.properties]
-            self.process = subprocess.Popen(java, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
+            # Its standard output carries the responses.
+            quiet = dict(os.environ, COMPAT_LOG_LEVEL="off")
+            self.process = subprocess.Popen(java, env=quiet, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True)
 
     def connect(self, voters: list[int], certificate: str, trusted: str) -> None:
         """The operator makes a new client for each reconciliation."""
