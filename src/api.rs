@@ -62,6 +62,7 @@ mod testing;
 
 pub use api_versions::unsupported_api_versions;
 pub(crate) use create_topics::{has_unplaced_topic, refused_internal_topics};
+pub(crate) use describe_quorum::describe_quorum_request;
 pub(crate) use describe_topic_partitions::{COUNTS_TAG, decode_counts};
 pub use error_responses::RefusableRequest;
 pub use removed_versions::RemovedVersion;

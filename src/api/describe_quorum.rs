@@ -8,11 +8,21 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_quorum_response::{
     Listener, Node, PartitionData, ReplicaState, TopicData,
 };
-use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
+use kafka_protocol::messages::{
+    DescribeQuorumRequest, DescribeQuorumResponse, TopicName, describe_quorum_request as request,
+};
 
 use crate::api::ReadRequest;
 use crate::ids::{self, METADATA_TOPIC, NO_BROKER, QuorumView, Voter};
 use crate::rules::ReadContext;
+
+/// The request for the quorum of the metadata log.
+pub(crate) fn describe_quorum_request() -> DescribeQuorumRequest {
+    let topic = request::TopicData::default()
+        .with_topic_name(TopicName(METADATA_TOPIC.into()))
+        .with_partitions(vec![request::PartitionData::default()]);
+    DescribeQuorumRequest::default().with_topics(vec![topic])
+}
 
 impl ReadRequest for DescribeQuorumRequest {
     fn answer(&self, view: &ReadContext<'_>) -> DescribeQuorumResponse {

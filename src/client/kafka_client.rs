@@ -19,8 +19,8 @@ use tokio::time::Instant;
 
 use super::awaited_responses::AwaitedResponse;
 use super::log_fetcher::{CONTROLLERS, check_error_code};
-use super::quorum_description::describe_quorum_request;
 use super::read_kubernetes_secrets;
+use crate::api::describe_quorum_request;
 use crate::files::read_small_file;
 use crate::ids::{ApiKey, COMMAND_CLIENT_ID, Endpoint};
 use crate::security::ConnectionSecurity;

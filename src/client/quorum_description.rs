@@ -1,12 +1,12 @@
 //! An Apache quorum as its leader describes it.
 
 use anyhow::{Context, Result, bail, ensure};
-use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
+use kafka_protocol::messages::DescribeQuorumResponse;
 
 use super::log_fetcher::check_error_code;
 use super::single_controller_connection::ControllerConnection;
-use crate::ids::{BrokerId, Endpoint, Epoch, METADATA_TOPIC, Millis, Offset, ReplicaState, Voter};
+use crate::api::describe_quorum_request;
+use crate::ids::{BrokerId, Endpoint, Epoch, Millis, Offset, ReplicaState, Voter};
 use crate::security::ConnectionSecurity;
 
 pub(crate) type HostAndPort = (String, u16);
@@ -68,13 +68,6 @@ pub(crate) async fn describe_quorum(
     controller: &mut ControllerConnection,
 ) -> Result<QuorumDescription> {
     parse_quorum(&controller.send(&describe_quorum_request(), 2).await?)
-}
-
-pub(super) fn describe_quorum_request() -> DescribeQuorumRequest {
-    let topic = TopicData::default()
-        .with_topic_name(TopicName(METADATA_TOPIC.into()))
-        .with_partitions(vec![PartitionData::default()]);
-    DescribeQuorumRequest::default().with_topics(vec![topic])
 }
 
 fn parse_quorum(response: &DescribeQuorumResponse) -> Result<QuorumDescription> {

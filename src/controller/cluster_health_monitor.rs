@@ -14,8 +14,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
+use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -28,10 +27,11 @@ use super::large_reads::{LargeReadQueue, SMALL_READ_ITEMS_MAX};
 use super::leader_router::LeaderRouter;
 use super::move_service::MoveService;
 use super::read_context::view;
+use crate::api::describe_quorum_request;
 use crate::build_info::RELEASE_AND_COMMIT;
 use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
-use crate::ids::{ApiKey, BrokerId, Epoch, METADATA_TOPIC, Offset};
+use crate::ids::{ApiKey, BrokerId, Epoch, Offset};
 use crate::locks::lock;
 use crate::metrics::Metrics;
 use crate::observations::NodeObservations;
@@ -481,10 +481,7 @@ pub fn describe_quorum(condition: Option<&NodeCondition>) -> DescribeQuorumReque
 }
 
 fn request_with_report(report: &impl Serialize) -> DescribeQuorumRequest {
-    let topic = TopicData::default()
-        .with_topic_name(TopicName(METADATA_TOPIC.into()))
-        .with_partitions(vec![PartitionData::default()]);
-    let mut request = DescribeQuorumRequest::default().with_topics(vec![topic]);
+    let mut request = describe_quorum_request();
     let report = serde_json::to_vec(report).expect("numbers and names are JSON");
     request.unknown_tagged_fields.insert(HEALTH_TAG, report.into());
     request

@@ -6,8 +6,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use bytes::BytesMut;
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::describe_quorum_request::{PartitionData, TopicData};
-use kafka_protocol::messages::{DescribeQuorumRequest, DescribeQuorumResponse, TopicName};
+use kafka_protocol::messages::DescribeQuorumResponse;
 use kafka_protocol::protocol::{Decodable, Encodable};
 use tokio::sync::watch;
 
@@ -15,7 +14,7 @@ use super::auth::authorization::HttpCaller;
 use super::response::{HttpError, JsonReply, WriteError};
 use crate::api::yakt_only::required_acls::{ClusterPermissions, check_cluster_permissions};
 use crate::api::yakt_only::{DryRunRequest, DryRunResult, YaktRequest, YaktResponse};
-use crate::api::{WriteRequest, erase};
+use crate::api::{WriteRequest, describe_quorum_request, erase};
 use crate::controller::BoxedFuture;
 use crate::controller::cluster_health_monitor::HealthMonitor;
 use crate::controller::leader_router::{KafkaRequest, LeaderRouter};
@@ -25,9 +24,7 @@ use crate::controller::operation::Operation;
 use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
 use crate::feed::snapshot_file::SnapshotId;
-use crate::ids::{
-    ApiKey, BrokerId, METADATA_TOPIC, Millis, Offset, ReplicaState, Uuid, VotingStatus,
-};
+use crate::ids::{ApiKey, BrokerId, Millis, Offset, ReplicaState, Uuid, VotingStatus};
 use crate::locks::lock;
 use crate::metrics::Metrics;
 use crate::refusal::{self, Refusal};
@@ -126,10 +123,7 @@ impl HttpContext {
         if !self.leader.is_leader_remote() {
             return None;
         }
-        let partitions = vec![PartitionData::default()];
-        let topic = TopicData::default().with_topic_name(TopicName(METADATA_TOPIC.into()));
-        let request =
-            DescribeQuorumRequest::default().with_topics(vec![topic.with_partitions(partitions)]);
+        let request = describe_quorum_request();
         let mut body = BytesMut::new();
         request.encode(&mut body, DESCRIBE_QUORUM_VERSION).ok()?;
         let kafka_request = KafkaRequest {
