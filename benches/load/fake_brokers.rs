@@ -7,21 +7,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use futures::future::try_join_all;
-use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
-use kafka_protocol::messages::{
-    AllocateProducerIdsRequest, BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest,
-};
+use kafka_protocol::messages::{AllocateProducerIdsRequest, BrokerHeartbeatRequest, BrokerId};
 use kafka_protocol::protocol::StrBytes;
+use testkit::broker::{BrokerIdentity, heartbeat_request, register};
 use testkit::client::{Client, check_error_code};
 use testkit::cluster::{Cluster, Environment, Subject, find_leader_id};
 use tokio::task::JoinHandle;
-use uuid::Uuid;
 
 /// Between two heartbeats of a broker; the default of both.
 pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
 /// Connections over which brokers are registered.
 const REGISTRATION_CONNECTIONS: usize = 10;
-/// Requests until a broker must be registered, and unfenced.
+/// Heartbeats until a broker must be unfenced.
 const ATTEMPTS_MAX: usize = 1_000;
 /// Between two of them.
 const RETRY_DELAY: Duration = Duration::from_millis(5);
@@ -51,11 +48,7 @@ impl Broker {
 
     /// This broker's heartbeat request.
     pub(crate) fn heartbeat_request(self) -> BrokerHeartbeatRequest {
-        BrokerHeartbeatRequest::default()
-            .with_broker_id(self.id)
-            .with_broker_epoch(self.epoch)
-            // It claims to have read everything: unfencing asks for no less.
-            .with_current_metadata_offset(i64::MAX)
+        heartbeat_request(self.id, self.epoch)
     }
 }
 
@@ -143,53 +136,15 @@ async fn register_brokers(
     let mut brokers = Vec::new();
     for id in ids {
         let rack = id.checked_rem(rack_count).map(|it| StrBytes::from_string(format!("rack-{it}")));
-        let request = registration_request(&client, id, cluster_id).with_rack(rack);
-        brokers.push(register_broker(&mut client, &request).await?);
+        let request = BrokerIdentity::random(id, 30_000 + id as u16)
+            .registration_request(cluster_id, client.versions().supported_features())
+            .with_rack(rack);
+        brokers.push(Broker { id: BrokerId(id), epoch: register(&mut client, &request).await? });
     }
     for broker in &brokers {
         unfence_broker(&mut client, *broker).await?;
     }
     Ok(brokers)
-}
-
-fn registration_request(client: &Client, id: i32, cluster_id: &str) -> BrokerRegistrationRequest {
-    let listener = Listener::default()
-        .with_name(StrBytes::from_static_str("PLAINTEXT"))
-        .with_host(StrBytes::from_static_str("127.0.0.1"))
-        .with_port(30_000 + id as u16);
-    let features =
-        client.versions().supported_features().map(|(name, min_version, max_version)| {
-            Feature::default()
-                .with_name(name)
-                .with_min_supported_version(min_version)
-                .with_max_supported_version(max_version)
-        });
-    BrokerRegistrationRequest::default()
-        .with_broker_id(BrokerId(id))
-        .with_cluster_id(StrBytes::from_string(cluster_id.to_owned()))
-        .with_incarnation_id(Uuid::new_v4())
-        .with_listeners(vec![listener])
-        .with_features(features.collect())
-        .with_log_dirs(vec![Uuid::new_v4()])
-        .with_previous_broker_epoch(-1)
-}
-
-/// A newly elected controller may briefly reject all requests.
-async fn register_broker(
-    client: &mut Client,
-    request: &BrokerRegistrationRequest,
-) -> Result<Broker> {
-    let mut error_code = 0;
-    for _ in 0..ATTEMPTS_MAX {
-        let response = client.call_api(request).await?;
-        if response.error_code == 0 {
-            return Ok(Broker { id: request.broker_id, epoch: response.broker_epoch });
-        }
-        error_code = response.error_code;
-        tokio::time::sleep(RETRY_DELAY).await;
-    }
-    check_error_code(error_code)?;
-    bail!("broker {} is not registered", request.broker_id.0)
 }
 
 async fn unfence_broker(client: &mut Client, broker: Broker) -> Result<()> {

@@ -40,6 +40,7 @@ use kafka_protocol::messages::{
     FetchResponse, FetchSnapshotRequest, TopicName, UnregisterBrokerRequest,
 };
 use kafka_protocol::protocol::StrBytes;
+use testkit::broker::heartbeat_request;
 use testkit::node::{CLUSTER, Node, encode_request};
 use yakt::ids::{METADATA_TOPIC, METADATA_TOPIC_ID, Uuid};
 
@@ -81,10 +82,7 @@ impl Fixture {
     }
 
     fn heartbeat_request(&self) -> BrokerHeartbeatRequest {
-        BrokerHeartbeatRequest::default()
-            .with_broker_id(BrokerId(HEALTHY_BROKER))
-            .with_broker_epoch(self.broker_epoch)
-            .with_current_metadata_offset(i64::MAX / 2)
+        heartbeat_request(HEALTHY_BROKER, self.broker_epoch)
     }
 
     /// The broker still works, and a correct request succeeds where the wrong one was refused.

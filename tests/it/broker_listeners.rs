@@ -3,7 +3,6 @@
 use std::fs;
 use std::path::Path;
 
-use kafka_protocol::messages::BrokerHeartbeatRequest;
 use testkit::node::{CLUSTER, Node};
 use tokio::runtime::Runtime;
 use yakt::ids::Uuid;
@@ -25,11 +24,7 @@ fn controller_config(name: &str, port: u16) -> String {
 fn register_broker(node: &Node, id: i32, port: u16) {
     let mut request = requests::broker_registration(id, CLUSTER, Uuid::from_u128(port.into()));
     (request.listeners[0].host, request.listeners[0].port) = ("127.0.0.1".into(), port);
-    let heartbeat = BrokerHeartbeatRequest::default()
-        .with_broker_id(id.into())
-        .with_broker_epoch(node.send_request(&request, 4).broker_epoch)
-        .with_current_metadata_offset(1 << 60);
-    assert!(!node.send_request(&heartbeat, 1).is_fenced);
+    node.start_broker(&request);
 }
 
 #[test]

@@ -4,10 +4,9 @@ use std::path::Path;
 
 use kafka_protocol::messages::alter_partition_request::{PartitionData, TopicData};
 use kafka_protocol::messages::fetch_request::ReplicaState;
-use kafka_protocol::messages::{
-    AlterPartitionRequest, BrokerHeartbeatRequest, BrokerId, FetchRequest, MetadataRequest,
-};
+use kafka_protocol::messages::{AlterPartitionRequest, BrokerId, FetchRequest, MetadataRequest};
 use serde_json::{Value, json};
+use testkit::broker::heartbeat_request;
 use testkit::node::{CLUSTER, Node, three_voter_configs};
 use yakt::ids::Uuid;
 
@@ -210,11 +209,7 @@ fn only_fencings_without_a_request_make_a_broker_flap() {
         node.send_request(&registration, 4).broker_epoch
     });
     let send_heartbeat = |id: i32, want_fence| {
-        let request = BrokerHeartbeatRequest::default()
-            .with_broker_id(BrokerId(id))
-            .with_broker_epoch(epochs[id as usize - 1])
-            .with_current_metadata_offset(1 << 60)
-            .with_want_fence(want_fence);
+        let request = heartbeat_request(id, epochs[id as usize - 1]).with_want_fence(want_fence);
         assert_eq!(node.send_request(&request, 1).is_fenced, want_fence);
     };
     for _ in 0..3 {

@@ -33,13 +33,7 @@ const RETRIES_MAX: usize = 600;
 /// Registers broker 1, and returns its heartbeat, with which it was unfenced.
 fn start_broker(node: &Node) -> BrokerHeartbeatRequest {
     let registration = requests::broker_registration(1, CLUSTER, Uuid::from_u128(1));
-    let heartbeat = BrokerHeartbeatRequest::default()
-        .with_broker_id(BrokerId(1))
-        .with_broker_epoch(node.send_request(&registration, 4).broker_epoch)
-        .with_current_metadata_offset(1 << 60)
-        .with_want_fence(false);
-    assert!(!node.send_request(&heartbeat, 1).is_fenced);
-    heartbeat
+    node.start_broker(&registration)
 }
 
 /// The exit status and the output of `yakt status`.

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kafka_protocol::messages::BrokerHeartbeatRequest;
 use serde_json::{Value, json};
+use testkit::broker::heartbeat_request;
 use testkit::node::{Node, three_voter_configs};
 
 use crate::binary::{YAKT, start_standalone, successful_stdout, temp_directory, yakt_command};
@@ -154,10 +154,7 @@ fn host_that_has_just_failed_gets_no_yes_and_no_protected_partition() {
     let heartbeats = [101, 102].map(|id| {
         let registration =
             requests::broker_registration(id, &cluster_id, yakt::ids::Uuid::from_u128(id as u128));
-        BrokerHeartbeatRequest::default()
-            .with_broker_id(id.into())
-            .with_broker_epoch(node.send_request(&registration, 4).broker_epoch)
-            .with_current_metadata_offset(i64::MAX / 2)
+        heartbeat_request(id, node.send_request(&registration, 4).broker_epoch)
     });
     // Runs a command while the first `count` brokers send heartbeats.
     let run_with_brokers = |count: usize, line: &str| {

@@ -5,8 +5,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::{
-    BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest, ControllerRegistrationRequest,
-    MetadataRequest,
+    BrokerRegistrationRequest, ControllerRegistrationRequest, MetadataRequest,
 };
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -48,15 +47,6 @@ fn output_of(directory: &Path, command: &str) -> String {
 
 fn registration(cluster: &str) -> BrokerRegistrationRequest {
     broker_registration(1, cluster, Uuid::from_u128(1))
-}
-
-fn start_broker(node: &Node, registration: &BrokerRegistrationRequest) {
-    let heartbeat = BrokerHeartbeatRequest::default()
-        .with_broker_id(BrokerId(1))
-        .with_broker_epoch(node.send_request(registration, 4).broker_epoch)
-        .with_current_metadata_offset(1 << 60)
-        .with_want_fence(false);
-    assert!(!node.send_request(&heartbeat, 1).is_fenced);
 }
 
 /// The keys of a listener on which the user `node` logs in with this password.
@@ -202,7 +192,7 @@ fn broker_with_the_wrong_protocol_is_not_called_down() {
     .unwrap();
     wait_for_remedy(&node, "correct_broker_login", &[1]);
     assert_eq!(node.get_json("/v1/health")["problems"][0]["summary"], "1 broker is fenced");
-    start_broker(&node, &registration(CLUSTER));
+    node.start_broker(&registration(CLUSTER));
     wait_until_healthy(&node);
 }
 
@@ -210,7 +200,7 @@ fn broker_with_the_wrong_protocol_is_not_called_down() {
 fn refused_registration_and_blocked_moves_end_with_their_remedies() {
     let root = temp_directory();
     let node = start_standalone(root.path(), "info", LONG_SESSIONS);
-    start_broker(&node, &registration(CLUSTER));
+    node.start_broker(&registration(CLUSTER));
     node.send_request(&create_topic_request("t", 1, 1), 7);
     node.http_request("POST", "/v1/brokers/1/decommission?force=true", "");
     let command = wait_for_remedy(&node, "show_moves", &[])["command"].clone();
@@ -260,7 +250,7 @@ fn raised_segment_bytes_no_longer_block_the_upgrade() {
         .iter_mut()
         .filter(|it| &*it.name == "metadata.version")
         .for_each(|it| it.max_supported_version = 21);
-    start_broker(&node, &old_broker);
+    node.start_broker(&old_broker);
     node.send_request(&create_topic_request("t", 1, 1), 7);
     let set = |bytes| node.send_request(&set_config_request(TOPIC, "t", "segment.bytes", bytes), 1);
     set("10000");

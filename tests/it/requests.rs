@@ -2,7 +2,6 @@
 
 use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
-use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -10,11 +9,12 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::{
-    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, BrokerId,
-    BrokerRegistrationRequest, CreateAclsRequest, CreateTopicsRequest, DeleteTopicsRequest,
-    IncrementalAlterConfigsRequest, TopicName,
+    AlterClientQuotasRequest, AlterUserScramCredentialsRequest, BrokerRegistrationRequest,
+    CreateAclsRequest, CreateTopicsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest,
+    TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
+use testkit::broker::BrokerIdentity;
 use yakt::features::FEATURES;
 use yakt::ids::Uuid;
 
@@ -119,24 +119,10 @@ pub(crate) fn broker_registration(
     cluster: &str,
     incarnation_id: Uuid,
 ) -> BrokerRegistrationRequest {
-    let feature = |supported_feature: &yakt::features::Feature| {
-        Feature::default()
-            .with_name(supported_feature.name.into())
-            .with_min_supported_version(supported_feature.min)
-            .with_max_supported_version(supported_feature.max)
-    };
-    let listener = Listener::default()
-        .with_name("PLAINTEXT".into())
-        .with_host("localhost".into())
-        .with_port(9092);
-    BrokerRegistrationRequest::default()
-        .with_broker_id(BrokerId(id))
-        .with_cluster_id(str_bytes(cluster))
-        .with_incarnation_id(incarnation_id)
-        .with_listeners(vec![listener])
-        .with_features(FEATURES.iter().map(feature).collect())
-        .with_log_dirs(vec![broker_directory_id(id)])
-        .with_previous_broker_epoch(-1)
+    let features = FEATURES.iter().map(|feature| (feature.name.into(), feature.min, feature.max));
+    let directory = broker_directory_id(id);
+    BrokerIdentity { id, host: "localhost", port: 9092, incarnation_id, directory }
+        .registration_request(cluster, features)
 }
 
 /// Not one of the first hundred ids, which are reserved.

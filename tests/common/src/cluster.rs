@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
@@ -13,17 +13,11 @@ use kafka_protocol::messages::{DescribeQuorumRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::client::{Client, check_error_code};
+use crate::controller::{Controller, POLL_INTERVAL, START_TIMEOUT, static_voters};
 use crate::ports;
-use crate::process::{Process, Signal};
 
 /// The node ids begin here.
 const FIRST_ID: usize = 3000;
-/// A controller that is not up after this is a failure.
-const START_TIMEOUT: Duration = Duration::from_secs(60);
-/// Between two polls of a controller that is not up yet.
-const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// After SIGTERM, before SIGKILL.
-const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// What kafka-server-start.sh gives a controller.
 pub const JVM: &[&str] = &[
     "-Xmx1G",
@@ -137,20 +131,7 @@ pub struct Cluster<'a> {
     /// The cluster id.
     pub id: String,
     /// The controllers, in the order of their ids.
-    pub nodes: Vec<Node>,
-}
-
-/// One controller.
-pub struct Node {
-    id: usize,
-    /// The address of the controller listener.
-    pub address: String,
-    directory: PathBuf,
-    /// The name of its data directory.
-    data_dir_name: &'static str,
-    process: Option<Process>,
-    /// The size of its log before its last start.
-    old_log_bytes: usize,
+    pub nodes: Vec<Controller>,
 }
 
 impl<'a> Cluster<'a> {
@@ -186,13 +167,8 @@ impl<'a> Cluster<'a> {
     ) -> Result<Self> {
         let id = random_cluster_id();
         let directory = |node| env.work_dir.join(format!("{id}-{node}"));
-        let nodes = (0..nodes).map(|node| Node {
-            id: FIRST_ID + node,
-            address: ports::free_address(),
-            directory: directory(node),
-            data_dir_name: "data",
-            process: None,
-            old_log_bytes: 0,
+        let nodes = (0..nodes).map(|node| {
+            Controller::new(FIRST_ID + node, ports::free_address(), directory(node), "data")
         });
         let nodes = nodes.collect();
         let mut cluster = Self {
@@ -214,7 +190,7 @@ impl<'a> Cluster<'a> {
         Ok(cluster)
     }
 
-    fn format_node(&self, node: &Node) -> Result<()> {
+    fn format_node(&self, node: &Controller) -> Result<()> {
         let (directory, properties) = (&node.directory, node.properties_path());
         if directory.exists() {
             std::fs::remove_dir_all(directory)?;
@@ -261,28 +237,13 @@ impl<'a> Cluster<'a> {
         command_output(&mut java).context("kafka-dump-log")
     }
 
-    fn node_properties(&self, node: &Node) -> String {
-        let voters: Vec<String> =
-            self.nodes.iter().map(|voter| format!("{}@{}", voter.id, voter.address)).collect();
+    fn node_properties(&self, node: &Controller) -> String {
         let quorum = if self.is_standalone {
             format!("controller.quorum.bootstrap.servers={}", node.address)
         } else {
-            format!("controller.quorum.voters={}", voters.join(","))
+            static_voters(self.nodes.iter().map(|voter| (voter.id(), &voter.address)))
         };
-        format!(
-            "process.roles=controller\n\
-             node.id={}\n\
-             {quorum}\n\
-             controller.listener.names=CONTROLLER\n\
-             listeners=CONTROLLER://{}\n\
-             log.dirs={}\n\
-             {}{}",
-            node.id,
-            node.address,
-            node.data_dir().display(),
-            self.subject.extra_properties(),
-            self.extra_properties,
-        )
+        node.properties(&quorum) + self.subject.extra_properties() + &self.extra_properties
     }
 
     /// From its next start on each node is YAKt's, with an empty directory and the same address.
@@ -317,11 +278,7 @@ impl<'a> Cluster<'a> {
                 self.env.java_command(&node.directory, "kafka.Kafka", &flags)
             }
         };
-        command.arg(node.properties_path());
-        let log = node.directory.join("log");
-        node.old_log_bytes = std::fs::metadata(&log).map_or(0, |file| file.len() as usize);
-        node.process = Some(Process::spawn_with_log(&mut command, &log)?);
-        Ok(())
+        node.start(&mut command)
     }
 
     /// The node that leads, waiting for one if need be.
@@ -329,7 +286,7 @@ impl<'a> Cluster<'a> {
         let addresses: Vec<String> = self.nodes.iter().map(|node| node.address.clone()).collect();
         let start = Instant::now();
         while start.elapsed() < START_TIMEOUT {
-            self.nodes.iter_mut().try_for_each(Node::ensure_alive)?;
+            self.nodes.iter_mut().try_for_each(Controller::ensure_alive)?;
             if let Some(id) = find_leader_id(&addresses).await {
                 let leader = self.nodes.iter().position(|node| node.id() == id);
                 return leader.with_context(|| format!("node {id} leads, which is unknown here"));
@@ -346,88 +303,13 @@ impl<'a> Cluster<'a> {
     }
 }
 
-impl Node {
-    /// The address of YAKt's HTTP listener. Waits for the startup banner, which can follow the first responses.
-    pub async fn http_address(&self) -> Result<String> {
-        let start = Instant::now();
-        while start.elapsed() < START_TIMEOUT {
-            let log = std::fs::read_to_string(self.directory.join("log"))?;
-            let log = &log[self.old_log_bytes..];
-            let mut lines = log.split_inclusive('\n').rev().filter(|line| line.ends_with('\n'));
-            if let Some(address) = lines.find_map(|line| line.trim().strip_prefix("HTTP ")) {
-                return Ok(address.trim().to_owned());
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        bail!("no HTTP listener is in the log")
-    }
-
-    /// Its `node.id`.
-    pub fn id(&self) -> i32 {
-        self.id as i32
-    }
-
-    /// The process id; 0 if the node is stopped.
-    pub fn pid(&self) -> u32 {
-        self.process.as_ref().map_or(0, Process::id)
-    }
-
-    /// Its `log.dirs`.
-    pub fn data_dir(&self) -> PathBuf {
-        self.directory.join(self.data_dir_name)
-    }
-
-    /// The directory of its metadata log, as Kafka lays it out.
-    pub fn metadata_log_dir(&self) -> PathBuf {
-        self.data_dir().join("__cluster_metadata-0")
-    }
-
-    /// The path of the configuration file.
-    pub fn properties_path(&self) -> PathBuf {
-        self.directory.join("controller.properties")
-    }
-
-    fn ensure_alive(&mut self) -> Result<()> {
-        let result = self.process.as_mut().map_or(Ok(()), Process::ensure_alive);
-        result.with_context(|| format!("controller {}", self.id))
-    }
-
-    /// Kills the process with SIGKILL.
-    pub fn kill(&mut self) {
-        self.process = None;
-    }
-
-    /// Sends SIGTERM, and does not wait.
-    pub fn terminate(&self) -> Result<()> {
-        self.process.as_ref().context("it does not run")?.send_signal(Signal::TERM)
-    }
-
-    /// Waits until the process has exited after [`Self::terminate`]. Kills it after a timeout.
-    pub async fn wait_for_exit(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            process.wait_for_exit(STOP_TIMEOUT).await.ok();
-        }
-    }
-
-    /// Waits until the node answers ApiVersions.
-    pub async fn wait_until_serving(&mut self) -> Result<Client> {
-        let start = Instant::now();
-        loop {
-            match Client::connect(&self.address).await {
-                Ok(client) => return Ok(client),
-                Err(error) if start.elapsed() > START_TIMEOUT => return Err(error),
-                Err(_) => self.ensure_alive()?,
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-    }
-}
-
-impl Drop for Node {
+impl Drop for Cluster<'_> {
     fn drop(&mut self) {
-        self.kill();
-        // Files that cannot be removed stay in `target/bench`, which nothing else uses.
-        drop(std::fs::remove_dir_all(&self.directory));
+        for node in &mut self.nodes {
+            node.kill();
+            // Files that cannot be removed stay in `target/bench`, which nothing else uses.
+            drop(std::fs::remove_dir_all(&node.directory));
+        }
     }
 }
 

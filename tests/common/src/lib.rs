@@ -8,6 +8,8 @@ pub mod ports;
 pub mod process;
 pub mod client;
 pub mod http;
+pub mod broker;
+pub mod controller;
 pub mod node;
 pub mod cluster;
 pub mod outage;

@@ -10,9 +10,14 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::{DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse};
+use kafka_protocol::messages::{
+    BrokerHeartbeatRequest, BrokerRegistrationRequest, DefaultPrincipalData, EnvelopeRequest,
+    EnvelopeResponse,
+};
 use kafka_protocol::protocol::{Decodable, Encodable, Request};
 
+use crate::broker::heartbeat_request;
+use crate::controller::{controller_properties, static_voters};
 use crate::http::format_request;
 use crate::ports;
 use crate::process::{Process, Signal};
@@ -115,6 +120,15 @@ impl Node {
         decode_response_body(self.send_frame(encode_request(request, version)), version)
     }
 
+    /// Registers a broker and unfences it. Returns its heartbeat.
+    pub fn start_broker(&self, registration: &BrokerRegistrationRequest) -> BrokerHeartbeatRequest {
+        let response = self.send_request(registration, 4);
+        assert_eq!(response.error_code, 0);
+        let heartbeat = heartbeat_request(registration.broker_id, response.broker_epoch);
+        assert!(!self.send_request(&heartbeat, 1).is_fenced);
+        heartbeat
+    }
+
     /// Sends a frame; returns the response frame.
     pub fn send_frame(&self, frame: Bytes) -> Bytes {
         let mut stream = TcpStream::connect(self.kafka_address()).unwrap();
@@ -213,15 +227,9 @@ impl Node {
 /// The lines of the files of the static voters 1 to 3, each with a free port, and the addresses of all.
 pub fn three_voter_configs() -> ([String; 3], [String; 3]) {
     let addresses = [(); 3].map(|()| ports::free_address());
-    let voters = (1..).zip(&addresses).map(|(id, address)| format!("{id}@{address}"));
-    let voters = voters.collect::<Vec<_>>().join(",");
-    let lines = std::array::from_fn(|index| {
-        let (id, address) = (index + 1, &addresses[index]);
-        format!(
-            "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://{address}\n\
-             controller.listener.names=CONTROLLER\ncontroller.quorum.voters={voters}\n"
-        )
-    });
+    let voters = static_voters((1..).zip(&addresses));
+    let lines =
+        std::array::from_fn(|index| controller_properties(index + 1, &addresses[index], &voters));
     (lines, addresses)
 }
 

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult,
@@ -20,10 +19,9 @@ use kafka_protocol::messages::list_offsets_response::{
     ListOffsetsPartitionResponse, ListOffsetsTopicResponse,
 };
 use kafka_protocol::messages::{
-    BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest, CreateTopicsRequest,
-    DescribeConfigsRequest, DescribeConfigsResponse, FetchRequest, FetchResponse,
-    ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, RequestHeader, ResponseHeader,
-    TopicName,
+    BrokerId, CreateTopicsRequest, DescribeConfigsRequest, DescribeConfigsResponse, FetchRequest,
+    FetchResponse, ListOffsetsRequest, ListOffsetsResponse, MetadataRequest, RequestHeader,
+    ResponseHeader, TopicName,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, Request, StrBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -31,6 +29,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 use uuid::Uuid;
 
+use crate::broker::{BrokerIdentity, heartbeat_request, register};
 use crate::client::{Client, REQUEST_TIMEOUT, check_error_code};
 use crate::cluster::{Cluster, Environment, Subject};
 use crate::http::http_get;
@@ -101,17 +100,13 @@ impl<'a> Outage<'a> {
     pub async fn start_broker(&mut self, id: i32) -> Result<()> {
         let mut client = self.cluster.connect().await?;
         let broker = &mut self.brokers[id as usize - 1];
-        let request = broker.registration_request(&client, &self.cluster.id);
-        let began = Instant::now();
-        // A new leader refuses requests for a moment.
-        broker.epoch = loop {
-            let response = client.call_api(&request).await?;
-            if response.error_code == 0 || began.elapsed() > REQUEST_TIMEOUT {
-                check_error_code(response.error_code)?;
-                break response.broker_epoch;
-            }
-            tokio::time::sleep(POLL_INTERVAL).await;
+        let identity = BrokerIdentity {
+            directory: broker.directory,
+            ..BrokerIdentity::random(id, broker.port)
         };
+        let request =
+            identity.registration_request(&self.cluster.id, client.versions().supported_features());
+        broker.epoch = register(&mut client, &request).await?;
         broker.send_heartbeat(&mut client, false).await
     }
 
@@ -191,33 +186,8 @@ impl StandIn {
         *self.log.lock().unwrap_or_else(PoisonError::into_inner) = (epoch, offset);
     }
 
-    fn registration_request(&self, client: &Client, cluster_id: &str) -> BrokerRegistrationRequest {
-        let listener = Listener::default()
-            .with_name(StrBytes::from_static_str("PLAINTEXT"))
-            .with_host(StrBytes::from_static_str("127.0.0.1"))
-            .with_port(self.port);
-        let features = client.versions().supported_features().map(|(name, min, max)| {
-            Feature::default()
-                .with_name(name)
-                .with_min_supported_version(min)
-                .with_max_supported_version(max)
-        });
-        BrokerRegistrationRequest::default()
-            .with_broker_id(BrokerId(self.id))
-            .with_cluster_id(StrBytes::from_string(cluster_id.to_owned()))
-            .with_incarnation_id(Uuid::new_v4())
-            .with_listeners(vec![listener])
-            .with_features(features.collect())
-            .with_log_dirs(vec![self.directory])
-            .with_previous_broker_epoch(-1)
-    }
-
     async fn send_heartbeat(&self, client: &mut Client, wants_fence: bool) -> Result<()> {
-        let request = BrokerHeartbeatRequest::default()
-            .with_broker_id(BrokerId(self.id))
-            .with_broker_epoch(self.epoch)
-            .with_current_metadata_offset(i64::MAX)
-            .with_want_fence(wants_fence);
+        let request = heartbeat_request(self.id, self.epoch).with_want_fence(wants_fence);
         check_error_code(client.call_api(&request).await?.error_code)
     }
 }

@@ -95,10 +95,11 @@ pub(super) async fn register_broker(node: &Node, id: i32, port: u16) {
 
 pub(super) fn heartbeat_request(node: &Node, id: i32) -> BrokerHeartbeatRequest {
     let image = &node.state_sender.borrow().image;
-    BrokerHeartbeatRequest::default()
-        .with_broker_id(id.into())
-        .with_broker_epoch(image.broker(BrokerId(id)).expect("it is registered").epoch)
-        .with_current_metadata_offset(image.end_offset())
+    testkit::broker::heartbeat_request(
+        id,
+        image.broker(BrokerId(id)).expect("it is registered").epoch,
+    )
+    .with_current_metadata_offset(image.end_offset())
 }
 
 /// A controller whose own file has a retention of one day, and the topics `a` and `own`, which has one of an hour.

@@ -11,8 +11,7 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use kafka_protocol::messages::{
-    AllocateProducerIdsRequest, AlterPartitionReassignmentsRequest, BrokerHeartbeatRequest,
-    BrokerId, TopicName,
+    AllocateProducerIdsRequest, AlterPartitionReassignmentsRequest, BrokerId, TopicName,
 };
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, IteratorRandom, SliceRandom};
@@ -27,6 +26,7 @@ use super::first_use::record_name;
 use super::original::record_body;
 use crate::binary::{YAKT, temp_directory};
 use crate::requests::{broker_registration, create_topic_request, delete_topic_request, str_bytes};
+use testkit::broker::heartbeat_request;
 use views::Mirrors;
 
 /// Each round has all these steps, in a random order.
@@ -203,10 +203,7 @@ impl RandomQuorum {
             }
             "BrokerHeartbeat" => {
                 let epoch = broker?["epoch"].as_i64()?;
-                let request = BrokerHeartbeatRequest::default()
-                    .with_broker_id(broker_id(broker?))
-                    .with_broker_epoch(epoch)
-                    .with_current_metadata_offset(i64::from(i32::MAX))
+                let request = heartbeat_request(broker_id(broker?), epoch)
                     .with_want_fence(broker?["fenced"] == false);
                 leader.send_request(&request, 1).error_code
             }

@@ -9,8 +9,7 @@ use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopicConfig,
 };
 use kafka_protocol::messages::{
-    AllocateProducerIdsRequest, BrokerHeartbeatRequest, BrokerId, CreateDelegationTokenRequest,
-    UnregisterBrokerRequest,
+    AllocateProducerIdsRequest, BrokerId, CreateDelegationTokenRequest, UnregisterBrokerRequest,
 };
 
 use super::{
@@ -167,14 +166,7 @@ fn write_all_record_types(node: &Node) {
     let unregister = UnregisterBrokerRequest::default().with_broker_id(BrokerId(8));
     assert_eq!(node.send_request(&unregister, 0).error_code, 0);
 
-    let registration_response = node.send_request(&registration_request(BROKER), 4);
-    assert_eq!(registration_response.error_code, 0);
-    let epoch = registration_response.broker_epoch;
-    let heartbeat = BrokerHeartbeatRequest::default()
-        .with_broker_id(BrokerId(BROKER))
-        .with_broker_epoch(epoch)
-        .with_current_metadata_offset(i64::MAX / 2);
-    assert!(!node.send_request(&heartbeat, 1).is_fenced);
+    let epoch = node.start_broker(&registration_request(BROKER)).broker_epoch;
     let ids = AllocateProducerIdsRequest::default()
         .with_broker_id(BrokerId(BROKER))
         .with_broker_epoch(epoch);

@@ -14,9 +14,10 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, AlterPartitionReassignmentsRequest, AlterPartitionRequest,
-    BrokerHeartbeatRequest, CreatePartitionsRequest, IncrementalAlterConfigsRequest, TopicName,
-    UnregisterBrokerRequest, UpdateFeaturesRequest,
+    CreatePartitionsRequest, IncrementalAlterConfigsRequest, TopicName, UnregisterBrokerRequest,
+    UpdateFeaturesRequest,
 };
+use testkit::broker::heartbeat_request;
 use yakt::api::{AnyWriteRequest, erase};
 use yakt::controller::quorum_controller::{
     ControllerEvent, QueuedRequest, QuorumController, RequestResult, SeenHeartbeat, StepEffects,
@@ -176,9 +177,7 @@ impl LeaderFixture {
 
     fn send_heartbeat(&mut self, id: i32, want_shut_down: bool) -> Vec<String> {
         let epoch = self.broker_epoch(id);
-        let request = BrokerHeartbeatRequest::default()
-            .with_broker_id(BrokerId(id))
-            .with_broker_epoch(epoch)
+        let request = heartbeat_request(id, epoch)
             .with_current_metadata_offset(self.committed_image.end_offset() - 1)
             .with_want_shut_down(want_shut_down);
         let seen_heartbeat = SeenHeartbeat { broker: BrokerId(id), epoch, at: self.now.ticks };

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{BrokerHeartbeatRequest, FetchRequest};
 use kafka_protocol::protocol::Encodable;
+use testkit::broker::heartbeat_request;
 use tokio::net::{TcpListener, TcpStream};
 use yakt::feed::PublishedState;
 use yakt::ids::{ApiKey, BrokerId, Stamp};
@@ -52,8 +53,7 @@ impl Broker {
 
 async fn send_heartbeat(server: &Server, id: i32, epoch: i64) -> Client {
     let mut client = server.connect().await;
-    let request =
-        BrokerHeartbeatRequest::default().with_broker_id(BrokerId(id)).with_broker_epoch(epoch);
+    let request = heartbeat_request(id, epoch);
     let mut body = BytesMut::new();
     request.encode(&mut body, 1).unwrap();
     assert!(client.send_and_receive(ApiKey::BrokerHeartbeat, 1, &body).await.is_some());

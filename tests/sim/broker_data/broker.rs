@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kafka_protocol::messages::{
-    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationResponse,
-};
+use kafka_protocol::messages::{BrokerHeartbeatResponse, BrokerRegistrationResponse};
+use testkit::broker::heartbeat_request;
 use yakt::api::erase;
 use yakt::controller::quorum_controller::{ControllerEvent, SeenHeartbeat};
 use yakt::ids::{BrokerEpoch, BrokerId, Offset, Uuid};
@@ -279,9 +278,7 @@ impl Cluster {
         self.record_heartbeat(index, epoch);
         let broker = &self.brokers[index];
         let offset = broker.process.as_ref().map_or(0, |process| process.image.end_offset()) - 1;
-        let request = BrokerHeartbeatRequest::default()
-            .with_broker_id(broker.id)
-            .with_broker_epoch(epoch)
+        let request = heartbeat_request(broker.id, epoch)
             .with_current_metadata_offset(offset)
             .with_offline_log_dirs(broker.disk.failed_directories())
             .with_want_shut_down(broker.is_stopping);

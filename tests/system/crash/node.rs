@@ -2,23 +2,22 @@
 
 use std::fs::{self, File};
 use std::os::unix::process::ExitStatusExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use rand::Rng;
 use rand::rngs::SmallRng;
+use testkit::controller::{Controller, STOP_TIMEOUT, static_voters};
 use testkit::ports;
-use testkit::process::{Process, Signal};
+use testkit::process::Signal;
 
 use crate::disk::Disk;
 use crate::options::Environment;
 
 /// A node whose disk fails has ended within this time: a write, or a vote, comes up sooner.
 const DISK_FAILURE_TIMEOUT: Duration = Duration::from_secs(15);
-/// After SIGTERM a node has ended within this time.
-const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// A snapshot every so many bytes, so that there is always one being written, sent or purged for.
 const SNAPSHOT_BYTES: u64 = 16 * 1024;
 
@@ -34,29 +33,6 @@ impl QuorumConfig {
         let addresses = || (0..count).map(|_| ports::free_address()).collect();
         let cluster_id = "crash-test-of-YAKt-000".to_owned();
         Self { cluster_id, kafka_addresses: addresses(), http_addresses: addresses() }
-    }
-
-    fn node_properties(&self, index: usize, data: &Path) -> String {
-        let voters: Vec<_> = (1..)
-            .zip(&self.kafka_addresses)
-            .map(|(id, address)| format!("{id}@{address}"))
-            .collect();
-        format!(
-            "process.roles=controller\n\
-             node.id={}\n\
-             controller.quorum.voters={}\n\
-             controller.listener.names=CONTROLLER\n\
-             listeners=CONTROLLER://{}\n\
-             yakt.http.listeners=http://{}\n\
-             log.dirs={}\n\
-             metadata.log.max.record.bytes.between.snapshots={SNAPSHOT_BYTES}\n\
-             yakt.history.retention.ms=0\n",
-            index + 1,
-            voters.join(","),
-            self.kafka_addresses[index],
-            self.http_addresses[index],
-            data.display(),
-        )
     }
 }
 
@@ -76,10 +52,10 @@ pub(crate) enum Fault {
 /// One node.
 pub(crate) struct Node {
     pub(crate) index: usize,
-    directory: PathBuf,
+    /// It is dropped first, so its process ends before its disk is unmounted.
+    pub(crate) controller: Controller,
     /// `None` where nothing can be mounted.
     disk: Option<Disk>,
-    process: Option<Process>,
 }
 
 impl Node {
@@ -93,61 +69,53 @@ impl Node {
         let directory = work_dir.join(format!("node-{}", index + 1));
         let mount_point = directory.join("disk");
         fs::create_dir_all(&mount_point).with_context(|| directory.display().to_string())?;
-        let properties = quorum.node_properties(index, &mount_point.join("data"));
-        fs::write(directory.join("properties"), properties)?;
+        let address = quorum.kafka_addresses[index].clone();
+        let controller = Controller::new(index + 1, address, directory, "disk/data");
+        let properties = format!(
+            "{}yakt.http.listeners=http://{}\n\
+             metadata.log.max.record.bytes.between.snapshots={SNAPSHOT_BYTES}\n\
+             yakt.history.retention.ms=0\n",
+            controller.properties(&static_voters((1..).zip(&quorum.kafka_addresses))),
+            quorum.http_addresses[index],
+        );
+        fs::write(controller.properties_path(), properties)?;
         let lossy = env.lossy_fs_binary.as_ref();
-        Ok(Self {
-            index,
-            directory,
-            disk: lossy.map(|lossy| Disk::mount(lossy, &mount_point)).transpose()?,
-            process: None,
-        })
+        let disk = lossy.map(|lossy| Disk::mount(lossy, &mount_point)).transpose()?;
+        Ok(Self { index, controller, disk })
     }
 
     pub(crate) fn start(&mut self, yakt: &Path, quorum: &QuorumConfig) -> Result<()> {
         let mut command = Command::new(yakt);
-        command.arg("run").arg(self.directory.join("properties"));
-        command.args(["--cluster-id", &quorum.cluster_id]);
+        command.args(["run", "--cluster-id", &quorum.cluster_id]);
         // The most that a node starts by default, whatever the cores of this machine.
-        command.env("TOKIO_WORKER_THREADS", "4");
-        self.process = Some(Process::spawn_with_log(&mut command, &self.directory.join("log"))?);
-        Ok(())
-    }
-
-    pub(crate) fn is_running(&self) -> bool {
-        self.process.is_some()
-    }
-
-    /// Returns an error with the process's last output if it exited on its own.
-    pub(crate) fn ensure_alive(&mut self) -> Result<()> {
-        let result = self.process.as_mut().map_or(Ok(()), Process::ensure_alive);
-        result.with_context(|| format!("node {}", self.index + 1))
+        self.controller.start(command.env("TOKIO_WORKER_THREADS", "4"))
     }
 
     /// Ends it.
     pub(crate) async fn inject_fault(&mut self, fault: Fault, random: &mut SmallRng) -> Result<()> {
         match fault {
-            Fault::Kill => self.kill(),
+            Fault::Kill => self.controller.kill(),
             Fault::Stop => {
-                self.process.as_ref().context("it does not run")?.send_signal(Signal::TERM)?;
+                self.controller.terminate()?;
                 // The process may not have installed its SIGTERM handler yet.
                 let is_expected = |status: ExitStatus| {
                     status.signal() == Some(Signal::TERM.as_raw()) || status.code() == Some(0)
                 };
-                self.expect_exit(STOP_TIMEOUT, is_expected).await?;
+                self.controller.expect_exit(STOP_TIMEOUT, is_expected).await?;
             }
             Fault::PowerLoss | Fault::DiskFails => {
                 if let Some(disk) = &mut self.disk {
                     disk.cut_power(random.random())?;
                 }
                 if fault == Fault::DiskFails && self.disk.is_some() {
-                    self.expect_exit(DISK_FAILURE_TIMEOUT, |status| status.code() == Some(1))
+                    self.controller
+                        .expect_exit(DISK_FAILURE_TIMEOUT, |status| status.code() == Some(1))
                         .await?;
                 } else {
                     // It goes on for a moment, on a disk that gives nothing but errors.
                     let delay = Duration::from_millis(random.random_range(0..20));
                     tokio::time::sleep(delay).await;
-                    self.kill();
+                    self.controller.kill();
                 }
                 self.restore_power(random)?;
             }
@@ -159,34 +127,18 @@ impl Node {
     fn restore_power(&mut self, random: &mut SmallRng) -> Result<()> {
         match &mut self.disk {
             Some(disk) => disk.restart(),
-            None => truncate_temp_files(&self.directory.join("disk/data"), random),
+            None => truncate_temp_files(&self.controller.data_dir(), random),
         }
-    }
-
-    fn kill(&mut self) {
-        self.process = None;
-    }
-
-    /// Waits until the process has exited by itself, and checks its status.
-    async fn expect_exit(
-        &mut self,
-        timeout: Duration,
-        is_expected: impl FnOnce(ExitStatus) -> bool,
-    ) -> Result<()> {
-        let id = self.index + 1;
-        let process = self.process.as_mut().context("it does not run")?;
-        let status = process.wait_for_exit(timeout).await.with_context(|| format!("node {id}"))?;
-        let log_tail = process.log_tail();
-        self.process = None;
-        ensure!(is_expected(status), "node {id} ended with {status}: {log_tail}");
-        Ok(())
     }
 
     /// Copies what its disk holds to where it stays when the disk goes.
     pub(crate) fn save_files(&mut self) -> Result<()> {
-        self.kill();
+        self.controller.kill();
         if self.disk.is_some() {
-            copy_tree(&self.directory.join("disk"), &self.directory.join("disk.kept"))?;
+            copy_tree(
+                &self.controller.directory.join("disk"),
+                &self.controller.directory.join("disk.kept"),
+            )?;
         }
         Ok(())
     }
@@ -204,13 +156,6 @@ fn copy_tree(from: &Path, to: &Path) -> Result<()> {
         }
     }
     Ok(())
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // Before its disk goes.
-        self.kill();
-    }
 }
 
 /// Fallback where nothing can be mounted: damages only files that have no final name yet, because it is unknown which

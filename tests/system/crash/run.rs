@@ -145,7 +145,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn start_all_nodes(&mut self) -> Result<()> {
-        for node in self.nodes.iter_mut().filter(|node| !node.is_running()) {
+        for node in self.nodes.iter_mut().filter(|node| !node.controller.is_running()) {
             node.start(self.yakt_binary, &self.quorum)?;
         }
         Ok(())
@@ -161,7 +161,7 @@ impl<'a> Cluster<'a> {
         let start = Instant::now();
         while start.elapsed() < LEADER_TIMEOUT {
             for node in &mut self.nodes {
-                node.ensure_alive()?;
+                node.controller.ensure_alive()?;
             }
             let addresses = &self.quorum.kafka_addresses;
             if let Some(id) = find_leader_id(addresses).await {

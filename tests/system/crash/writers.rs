@@ -6,15 +6,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
-    AllocateProducerIdsRequest, BrokerId, BrokerRegistrationRequest, DeleteTopicsRequest,
-    MetadataRequest, TopicName,
+    AllocateProducerIdsRequest, BrokerId, DeleteTopicsRequest, MetadataRequest, TopicName,
 };
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
+use testkit::broker::BrokerIdentity;
 use testkit::client::Client;
 use testkit::http;
 use tokio::task::JoinHandle;
@@ -220,25 +219,15 @@ impl Worker {
     }
 
     async fn register_broker(&mut self, client: &mut Client) -> Result<()> {
-        let listener = Listener::default()
-            .with_name("PLAINTEXT".into())
-            .with_host("127.0.0.1".into())
-            .with_port(30_000 + self.id as u16);
-        let features =
-            client.versions().supported_features().map(|(name, min_version, max_version)| {
-                Feature::default()
-                    .with_name(name)
-                    .with_min_supported_version(min_version)
-                    .with_max_supported_version(max_version)
-            });
-        let request = BrokerRegistrationRequest::default()
-            .with_broker_id(BrokerId(100 + self.id as i32))
-            .with_cluster_id(self.quorum.cluster_id.clone().into())
-            .with_incarnation_id(Uuid::from_u128(self.random.random()))
-            .with_listeners(vec![listener])
-            .with_features(features.collect())
-            .with_log_dirs(vec![Uuid::from_u128(self.random.random())])
-            .with_previous_broker_epoch(-1);
+        let identity = BrokerIdentity {
+            id: 100 + self.id as i32,
+            host: "127.0.0.1",
+            port: 30_000 + self.id as u16,
+            incarnation_id: Uuid::from_u128(self.random.random()),
+            directory: Uuid::from_u128(self.random.random()),
+        };
+        let features = client.versions().supported_features();
+        let request = identity.registration_request(&self.quorum.cluster_id, features);
         self.broker_epoch = None;
         let response = timeout(REQUEST_TIMEOUT, client.call_api(&request)).await??;
         ensure!(response.error_code == 0, "error {}", response.error_code);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest};
+use testkit::broker::heartbeat_request;
 use tokio::time::{sleep, timeout};
 
 use super::{Broker, REQUEST_TIMEOUT, RETRY_PAUSE};
@@ -63,9 +64,7 @@ impl Broker {
         state.memory.is_ready = state.memory.is_ready
             || state.has_read_registration(self.id())
                 && state.disk.follow_assignments(self.id(), &state.image).is_empty();
-        BrokerHeartbeatRequest::default()
-            .with_broker_id(self.id())
-            .with_broker_epoch(state.memory.epoch.expect("it is registered"))
+        heartbeat_request(self.id(), state.memory.epoch.expect("it is registered"))
             .with_current_metadata_offset(state.image.end_offset() - 1)
             .with_want_fence(!state.memory.is_ready)
             .with_want_shut_down(state.memory.is_stopping)

@@ -2,12 +2,12 @@
 
 use anyhow::Result;
 use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest,
     UnregisterBrokerRequest,
 };
 use kafka_protocol::protocol::{Message, Request, StrBytes};
+use testkit::broker::{BrokerIdentity, heartbeat_request};
 use uuid::Uuid;
 
 use super::{Generator, str_bytes};
@@ -44,23 +44,17 @@ pub(crate) fn valid_registration(
 }
 
 fn registration_request(generator: &mut Generator<'_>, id: BrokerId) -> BrokerRegistrationRequest {
-    let listener = Listener::default()
-        .with_name(str_bytes("PLAINTEXT"))
-        .with_host(str_bytes("localhost"))
-        .with_port(10_000 + (id.0 as u16 & 255));
-    let features = FEATURES.iter().map(|(name, min_version, max_version)| {
-        Feature::default()
-            .with_name(str_bytes(name))
-            .with_min_supported_version(*min_version)
-            .with_max_supported_version(*max_version)
-    });
+    let identity = BrokerIdentity {
+        id: id.0,
+        host: "localhost",
+        port: 10_000 + (id.0 as u16 & 255),
+        incarnation_id: generator.random_uuid(),
+        directory: log_directories(id)[0],
+    };
+    let features = FEATURES.iter().map(|(name, min, max)| (str_bytes(name), *min, *max));
     let rack = ["a", "a", "b", "b", "c"].get(id.0 as usize % 6);
-    BrokerRegistrationRequest::default()
-        .with_broker_id(id)
-        .with_cluster_id(str_bytes(generator.cluster_id))
-        .with_incarnation_id(generator.random_uuid())
-        .with_listeners(vec![listener])
-        .with_features(features.collect())
+    identity
+        .registration_request(generator.cluster_id, features)
         .with_rack(rack.map(|rack| str_bytes(rack)))
         .with_log_dirs(log_directories(id))
         .with_previous_broker_epoch(generator.image.broker(id).map_or(-1, |broker| broker.epoch))
@@ -130,10 +124,9 @@ fn heartbeat_at_offset(
     id: BrokerId,
     metadata_offset: i64,
 ) -> Result<EncodedRequest> {
-    let request = BrokerHeartbeatRequest::default()
-        .with_broker_id(id)
-        .with_broker_epoch(generator.image.broker(id).map_or(-1, |broker| broker.epoch))
-        .with_current_metadata_offset(metadata_offset);
+    let request =
+        heartbeat_request(id, generator.image.broker(id).map_or(-1, |broker| broker.epoch))
+            .with_current_metadata_offset(metadata_offset);
     EncodedRequest::new(&request, BrokerHeartbeatRequest::VERSIONS.max)
 }
 
@@ -168,9 +161,7 @@ fn random_heartbeat(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     } else {
         generator.random_broker()
     };
-    let mut request = BrokerHeartbeatRequest::default()
-        .with_broker_id(id)
-        .with_broker_epoch(generator.draw_broker_epoch(id))
+    let mut request = heartbeat_request(id, generator.draw_broker_epoch(id))
         .with_current_metadata_offset(if generator.percent_chance(85) {
             i64::MAX / 2
         } else {
