@@ -145,7 +145,7 @@ impl NodeBuilder {
             };
             tokio::time::timeout(READY_TIMEOUT, readiness)
                 .await
-                .context("the node is not ready: its quorum has no leader, or it is no member")?;
+                .context("the node is not ready: its quorum has no leader, or it is not a member")?;
             let (kafka_addresses, http_addresses) = node.addresses();
             let kafka_address = *kafka_addresses.first().context("the node has no listener")?;
             let http_address = http_addresses.first().copied();

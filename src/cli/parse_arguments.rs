@@ -50,7 +50,7 @@ pub(super) fn parse_arguments(mut args: Vec<OsString>) -> Result<ArgMatches, cla
     let Some(position) = position else { return Err(error) };
     let option = args.remove(position);
     args.insert(args.iter().position(|arg| arg == "--").unwrap_or(args.len()), option);
-    // A time with a mistake, such as 600, is no file either.
+    // A time with a mistake, such as 600, is not a file either.
     let is_mistyped_time = |matches: &ArgMatches| {
         option_value::<String>(matches, "at").is_some_and(|location| {
             context(&error, ContextKind::InvalidValue).as_ref() == Some(location)

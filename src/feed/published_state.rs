@@ -101,7 +101,7 @@ impl PublishedState {
         self.quorum.active && (is_only_voter || self.contact.is_fresh(now, fetch_timeout_ms))
     }
 
-    /// This state for users: a leader that its quorum does not answer is no leader.
+    /// This state for users: a leader that its quorum does not answer is not a leader.
     pub fn for_users(self: Arc<Self>, now: Ticks, fetch_timeout_ms: i64) -> Arc<Self> {
         if !self.quorum.leads() || self.leads_with_quorum(now, fetch_timeout_ms) {
             return self;

@@ -126,11 +126,11 @@ impl MetaProperties {
             version => bail!("version={version}: it must be 1"),
         }
         let node_id = text("node.id")?;
-        let node_id = node_id.parse().with_context(|| format!("node.id={node_id} is no number"))?;
+        let node_id = node_id.parse().with_context(|| format!("node.id={node_id} is not a number"))?;
         let directory_id = match properties.get("directory.id") {
             None => Uuid::nil(),
             Some(id) => {
-                parse_base64(id).with_context(|| format!("directory.id={id} is no uuid"))?
+                parse_base64(id).with_context(|| format!("directory.id={id} is not a uuid"))?
             }
         };
         let earlier_controllers = properties.get(EARLIER_CONTROLLERS).map_or("", String::as_str);
@@ -311,10 +311,10 @@ mod tests {
         check("version=1\ncluster.id=a", "it has no node.id");
         check("version=2", "version=2: it must be 1");
         check("broker.id=2", "version=0: it must be 1");
-        check("version=1\nnode.id=1\ncluster.id=a\ndirectory.id=b", "directory.id=b is no uuid");
+        check("version=1\nnode.id=1\ncluster.id=a\ndirectory.id=b", "directory.id=b is not a uuid");
         check(
             "version=1\nnode.id=x\ncluster.id=a",
-            "node.id=x is no number: invalid digit found in string",
+            "node.id=x is not a number: invalid digit found in string",
         );
     }
 }

@@ -105,7 +105,7 @@ impl HttpContext {
         self.published.borrow().clone()
     }
 
-    /// The published state for users: a leader that its quorum does not answer is no leader.
+    /// The published state for users: a leader that its quorum does not answer is not a leader.
     pub(super) fn user_visible_state(&self) -> Arc<PublishedState> {
         let fetch_timeout_ms = self.settings.controller_quorum_fetch_timeout_ms;
         self.current_state().for_users(self.clock.ticks(), fetch_timeout_ms)

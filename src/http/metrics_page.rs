@@ -502,7 +502,7 @@ fn write_cluster_metrics(
     });
     let help = "1 for each broker that a problem names, which are its first ten";
     page.add_metric("yakt_broker_problems", "gauge", help, named_brokers);
-    let help = "Controllers that run and copy the metadata log, but are no voters";
+    let help = "Controllers that run and copy the metadata log, but are not voters";
     let count = context.health.controllers_without_vote() as f64;
     page.add_metric("yakt_controllers_without_vote", "gauge", help, single_series(count));
     let counts = image.counts();

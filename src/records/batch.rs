@@ -121,7 +121,7 @@ impl Batch {
     }
 
     /// The size of the batch at the start of these bytes, from its header; `None` if even the header is
-    /// incomplete. An error if this is no batch: wrong magic, or an invalid size.
+    /// incomplete. An error if this is not a batch: wrong magic, or an invalid size.
     pub fn size_at_start(bytes: &[u8]) -> Result<Option<usize>, DecodeError> {
         let Some(header) = bytes.first_chunk::<HEADER_BYTES>() else {
             return Ok(None);
@@ -177,7 +177,7 @@ impl Batch {
         match Self::size_at_start(&self.0)? {
             Some(size) if size == self.len() => {}
             _ => {
-                return Err(DecodeError::new(format!("{} bytes are no batch", self.len())));
+                return Err(DecodeError::new(format!("{} bytes are not a batch", self.len())));
             }
         }
         let stored_crc = u32::from_be_bytes(read_array(&self.0, CRC_OFFSET));

@@ -321,7 +321,7 @@ impl<'a> RequestAuthorizer<'a> {
         rule.is_allowed()
     }
 
-    /// The rule for callers that are no super users.
+    /// The rule for callers that are not super users.
     fn find_rule<'b>(&self, operation: AclOperation, resource: AclResource<'b>) -> MatchingRule<'b>
     where
         'a: 'b,

@@ -63,7 +63,7 @@ pub fn overrides<'a>(image: &'a Image, resource: &ConfigResource) -> Overrides<'
     values
 }
 
-/// The cluster-wide dynamic defaults. YAKt's own keys are left out: they are no defaults, and topic policies can have
+/// The cluster-wide dynamic defaults. YAKt's own keys are left out: they are not defaults, and topic policies can have
 /// thousands.
 pub fn cluster_defaults(image: &Image) -> Overrides<'_> {
     let config = image.config(&ConfigResource::cluster());

@@ -184,7 +184,7 @@ pub fn outdated_voters(view: &ReadContext<'_>) -> Option<Vec<BrokerId>> {
 
 /// Works like `outdated_voters`, but for any of the features that only YAKt's controllers list.
 pub fn voters_without_feature(view: &ReadContext<'_>, feature: &str) -> Option<Vec<BrokerId>> {
-    // A program that follows Apache's controllers is no node of their quorum, and has nothing to upgrade.
+    // A program that follows Apache's controllers is not a node of their quorum, and has nothing to upgrade.
     if view.quorum.node_id < 0 {
         return Some(Vec::new());
     }

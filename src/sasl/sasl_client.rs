@@ -74,7 +74,7 @@ impl SaslClient {
         let Some(OutboundLogin::Password(mechanism, login)) = keys.outbound.clone() else {
             return None;
         };
-        // A process without enabled mechanisms is no controller.
+        // A process without enabled mechanisms is not a controller.
         let is_command = keys.enabled.is_empty();
         let client_id = if is_command { COMMAND_CLIENT_ID } else { CONTROLLER_CLIENT_ID };
         Some(Self::with_credentials(client_id, mechanism, login, seed))

@@ -141,7 +141,7 @@ impl TestConnection {
             "login" => self.send_authenticate(version, token.as_bytes()),
             "raw" => self.send_raw_token(token.as_bytes()),
             "bytes" => self.handle_frame(Bytes::copy_from_slice(args[1].as_bytes()), None),
-            other => panic!("{other} is no word of this"),
+            other => panic!("{other} is not a word of this"),
         }
     }
 

@@ -132,7 +132,7 @@ impl LoginTokenSource {
         let assertion = match auth {
             OauthClientAuth::Assertion { file, .. } | OauthClientAuth::Exchange(file) => {
                 String::from_utf8(identity_provider::read_document_file(file).await?)
-                    .with_context(|| format!("{} is no text", file.display()))?
+                    .with_context(|| format!("{} is not text", file.display()))?
             }
             OauthClientAuth::Secret { .. } => String::new(),
             OauthClientAuth::None => {

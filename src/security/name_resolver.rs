@@ -310,7 +310,7 @@ impl HostState {
             return Some(format!("a look-up of {host} has not returned for {seconds} s"));
         }
         let (fault, since) = self.fault.as_ref()?;
-        // One look-up that fails, and whose successor has not begun, is no lasting fault.
+        // One look-up that fails, and whose successor has not begun, is not a lasting fault.
         let is_lasting = self.is_reported || started_at.duration_since(*since) >= REPORT_DELAY;
         match fault {
             LookupFault::Slow(duration) => {

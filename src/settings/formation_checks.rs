@@ -74,7 +74,7 @@ pub(super) fn missing_controller_keys(
     }
     let mut text = format!("{source} describes a controller without {}", missing_keys.join(", "));
     for (misspelled_key, suggestion) in misspellings {
-        text.push_str(&format!("; it has {misspelled_key}, which is no key: {suggestion} is"));
+        text.push_str(&format!("; it has {misspelled_key}, which is not a key: {suggestion} is"));
     }
     if properties.contains_key("zookeeper.connect") {
         text.push_str("; with zookeeper.connect it is the file of a broker before Kafka 4.0");

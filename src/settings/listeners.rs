@@ -105,7 +105,7 @@ pub fn parse_protocols(text: &str) -> Result<ProtocolMap, String> {
             .ok_or_else(|| format!("it must be NAME:PROTOCOL,..., but {entry} is not"))?;
         let protocol = protocol.trim().to_uppercase();
         if !PROTOCOLS.contains(&protocol.as_str()) {
-            return Err(format!("{protocol} is no protocol; there are {}", PROTOCOLS.join(", ")));
+            return Err(format!("{protocol} is not a protocol; there are {}", PROTOCOLS.join(", ")));
         }
         map.insert(name.trim().to_uppercase(), protocol);
     }
@@ -243,7 +243,7 @@ pub fn host_alone(text: &str) -> Result<String, String> {
         return Ok(host.to_owned());
     }
     Err(format!(
-        "{host:?} is no host: it must be a name or an address alone, without scheme and port"
+        "{host:?} is not a host: it must be a name or an address alone, without scheme and port"
     ))
 }
 
@@ -370,7 +370,7 @@ mod tests {
         assert_eq!(protocol_of("CONTROLLER", None, &names(&["CONTROLLER"])), Some("PLAINTEXT"));
         assert_eq!(protocol_of("SSL", None, &names(&["SSL"])), Some("SSL"));
         assert_eq!(protocol_of("CONTROLLER", None, &names(&["CONTROLLER", "SSL"])), None);
-        parse_protocols("CONTROLLER:TLS").expect_err("TLS is no protocol of Kafka's");
+        parse_protocols("CONTROLLER:TLS").expect_err("TLS is not a protocol of Kafka's");
     }
 
     #[test]

@@ -560,7 +560,7 @@ fn folder_with_key_and_certificate_is_a_key_store() {
     let peer_store = write_file(&folder, "peer.pem", &first.combined_pem());
     let peer = load_node_tls(&peer_store, &trust_store, &[]).unwrap();
     assert!(run_handshake(&tls, &peer, "a").is_ok() && run_handshake(&peer, &tls, "a").is_ok());
-    assert!(load_node_tls(location, location, &[]).is_err(), "a folder is no trust store");
+    assert!(load_node_tls(location, location, &[]).is_err(), "a folder is not a trust store");
 
     // The two files are not replaced at the same moment.
     let second = authority.issue_certificate("a", &["a", "b"]);

@@ -28,7 +28,7 @@ pub(super) struct ConnectionAuthenticator {
     /// A frame of the login that is to be taken once more.
     retry_frame: Option<Bytes>,
     is_authenticated: bool,
-    /// Of a client that showed a certificate and is no controller so far.
+    /// Of a client that showed a certificate and is not a controller so far.
     controller_check: Option<ControllerCheck>,
 }
 

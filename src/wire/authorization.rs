@@ -119,7 +119,7 @@ pub(super) fn are_acls_known(context: &WireContext, kafka_request: &KafkaRequest
         .allows_everything()
 }
 
-/// Authorizes a request that is no write. It is called when the earlier requests of the connection are answered,
+/// Authorizes a request that is not a write. It is called when the earlier requests of the connection are answered,
 /// so a request that waited behind them is checked against the newest ACLs.
 pub(super) fn authorize_request(
     context: &WireContext,

@@ -47,7 +47,7 @@ fn missing_voters_are_rejected() {
         "voters=",
         "voter=",
         "controller.properties describes a controller without controller.quorum.voters or \
-         controller.quorum.bootstrap.servers; it has controller.quorum.voter, which is no key: \
+         controller.quorum.bootstrap.servers; it has controller.quorum.voter, which is not a key: \
          controller.quorum.voters is",
     );
 }
@@ -92,7 +92,7 @@ fn missing_listeners_are_rejected() {
     assert_config_rejected(
         "listeners=CONTROLLER:",
         "listener=CONTROLLER:",
-        "controller.properties describes a controller without listeners; it has listener, which is no key: \
+        "controller.properties describes a controller without listeners; it has listener, which is not a key: \
          listeners is",
     );
 }
@@ -102,7 +102,7 @@ fn missing_node_id_is_rejected() {
     assert_config_rejected(
         "node.id",
         "Node.Id",
-        "controller.properties describes a controller without node.id; it has Node.Id, which is no key: node.id is",
+        "controller.properties describes a controller without node.id; it has Node.Id, which is not a key: node.id is",
     );
 }
 

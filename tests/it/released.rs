@@ -105,7 +105,7 @@ fn export_to_kafka_needs_majority_of_logs() {
         yakt_command(&node_dir, &[&args[..], extra_args].concat()).output().unwrap()
     };
     let stderr = String::from_utf8(export_to_kafka(&[]).stderr).unwrap();
-    assert!(stderr.contains("1 of 3 controllers are no majority"), "{stderr}");
+    assert!(stderr.contains("1 of 3 controllers are not a majority"), "{stderr}");
     assert!(!node_dir.join("back").exists());
     assert_eq!(successful_stdout(export_to_kafka(&["--from", "../2/data"])), "back/41\nback/42\n");
 

@@ -129,7 +129,7 @@ fn doctor_reports_configuration_errors() {
             "{line} is not in\n{stdout}"
         );
     }
-    assert!(stdout.contains("file is no directory\n"), "{stdout}");
+    assert!(stdout.contains("file is not a directory\n"), "{stdout}");
     assert!(stdout.ends_with("Configuration errors: 2.\n"), "{stdout}");
 }
 

@@ -90,7 +90,7 @@ impl ClusterState {
                     }
                 }
                 Ok(None) => anyhow!("no controller leads"),
-                // No controller answers at all, so this is no election.
+                // No controller answers at all, so this is not an election.
                 Err(error) => return Err(error),
             };
             let failed_at = *first_failure.get_or_insert_with(Instant::now);

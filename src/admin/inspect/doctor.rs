@@ -217,7 +217,7 @@ fn check_directory(findings: &mut Findings, settings: &Settings, directory: &Pat
         absolute.ancestors().find(|path| path.exists()).map_or_else(PathBuf::new, Path::to_owned);
     if !existing_ancestor.is_dir() {
         return findings
-            .add_error(CATEGORY, format!("{} is no directory", existing_ancestor.display()));
+            .add_error(CATEGORY, format!("{} is not a directory", existing_ancestor.display()));
     }
     if access(&existing_ancestor, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK).is_err() {
         let user = geteuid().as_raw();

@@ -167,7 +167,7 @@ impl MetadataSource {
     }
 
     /// Passes the batches of a stopped node to `on_batch` without applying them, and returns the end of its newest
-    /// snapshot. `None` if this location, as for [`Self::open`], is no stopped node. Blocks.
+    /// snapshot. `None` if this location, as for [`Self::open`], is not a stopped node. Blocks.
     pub(crate) fn read_stopped_log(
         location: Option<&str>,
         local_settings: &Settings,

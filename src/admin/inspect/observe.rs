@@ -78,7 +78,7 @@ fn command_settings() -> Result<Settings> {
     }))
 }
 
-/// These settings for a process that is no node, and judges elections as Apache's controllers make them.
+/// These settings for a process that is not a node, and judges elections as Apache's controllers make them.
 pub(crate) fn for_apache_controllers(mut settings: Settings) -> Settings {
     settings.given.insert(LOG_COMPARISON_KEY.to_owned(), "false".to_owned());
     Settings { node_id: NO_BROKER, ..settings }

@@ -309,7 +309,7 @@ impl Migration<'_> {
     /// Copies the export of another voter, reads all of it, and takes the directory id that it has for this voter.
     async fn download_export(&self, from: BrokerId) -> Result<()> {
         let mut voters = self.settings.controller_quorum_voters.iter();
-        let (_, host, port) = voters.find(|(id, ..)| *id == from).context("it is no voter")?;
+        let (_, host, port) = voters.find(|(id, ..)| *id == from).context("it is not a voter")?;
         let new_dir = self.directory.create_new_folder()?;
         let id = self.settings.node_id;
         let log = new_dir.join(LOG_DIRECTORY);

@@ -125,7 +125,7 @@ async fn read_majority_copies(
     let copy_count = voters.iter().filter(has_copy).count();
     ensure!(
         copy_count > voters.len() / 2,
-        "{copy_count} of {} controllers are no majority, so committed records may be missing: stop all, and name the \
+        "{copy_count} of {} controllers are not a majority, so committed records may be missing: stop all, and name the \
          directories of more of them with --from",
         voters.len()
     );

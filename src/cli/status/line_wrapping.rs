@@ -8,7 +8,7 @@ const LABEL_WIDTH: usize = 12;
 /// The text of a step begins in this column, after its number.
 const NUMBER_WIDTH: usize = 5;
 
-/// `None` if the output is no terminal, because scripts search it for whole sentences.
+/// `None` if the output is not a terminal, because scripts search it for whole sentences.
 pub(super) fn terminal_width() -> Option<usize> {
     let width = rustix::termios::tcgetwinsize(io::stdout()).ok().map(|it| usize::from(it.ws_col));
     io::stdout().is_terminal().then(|| width.filter(|width| *width > 0).unwrap_or(WIDTH_DEFAULT))

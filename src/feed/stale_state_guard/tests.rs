@@ -103,7 +103,7 @@ async fn starting_broker_gets_watermark_with_last_batch() {
             "records and high watermark"
         );
     }
-    // A running broker, and an observer that is no broker.
+    // A running broker, and an observer that is not a broker.
     for (broker, high_watermark) in [(1, 1), (9, -1)] {
         let response = leader.fetch(broker, last_offset - 3, high_watermark).await;
         assert_eq!(response, "records and high watermark");

@@ -159,7 +159,7 @@ function Sentence({ change }) {
   }
   const id = action.startsWith("broker.") ? key : null;
   const part = topic ?? id;
-  // An ACL may be for a prefix, which is no topic, and the name may stand in the principal, too.
+  // An ACL may be for a prefix, which is not a topic, and the name may stand in the principal, too.
   const marker = action.startsWith("acl.") ? " on topic " : "";
   const cut =
     part === null || part === "*"

@@ -65,7 +65,7 @@ function attend() {
   if (document.hidden) {
     close();
   } else if (source === null || source.readyState === EventSource.CLOSED) {
-    // A browser gives up for good where the answer is no stream: for want of a right, or an older node.
+    // A browser gives up for good where the answer is not a stream: for want of a right, or an older node.
     close();
     open();
     committed();

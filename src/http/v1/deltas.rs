@@ -457,7 +457,7 @@ impl DeltaPage {
     fn remaining_changes(self, image: &Image) -> impl Iterator<Item = ObjectChange<'_>> {
         let deleted_after = (!self.start.is_full_state).then_some(self.start.deleted_after);
         let changes = image.changes_in_order(self.start.after_offset, self.kinds, deleted_after);
-        // The tombstone of a broker reports its end. A replaced incarnation is no change here.
+        // The tombstone of a broker reports its end. A replaced incarnation is not a change here.
         changes.filter(|change| !matches!(change.what, ChangedObject::Closed(..)))
     }
 

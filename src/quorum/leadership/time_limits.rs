@@ -19,7 +19,7 @@ pub(super) struct TimeLimits {
     pub(super) heartbeat: Duration,
     /// 60 ms: a voter hears the winner of an election within this time after its vote.
     pub(super) election: Duration,
-    /// 240 ms: a voter that has not responded for this long, and for two of its response times, is no successor.
+    /// 240 ms: a voter that has not responded for this long, and for two of its response times, is not a successor.
     pub(super) response: Duration,
     /// 250 ms: the others leave the election to a named successor.
     pub(super) successor: Duration,

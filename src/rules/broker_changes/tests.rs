@@ -119,7 +119,7 @@ fn fencing_broker_with_many_partitions_spans_several_batches() {
     assert!(!fixture.soft_state.is_busy(BrokerId(1)));
 }
 
-/// The leader of `a-0` after a decision that is no plan has removed broker 1 from its ISR.
+/// The leader of `a-0` after a decision that is not a plan has removed broker 1 from its ISR.
 fn next_leader(fixture: &TestCluster) -> i32 {
     let ctx = fixture.decision_context(0);
     let topic = fixture.image.topic_by_name("a").unwrap();

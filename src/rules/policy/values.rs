@@ -331,7 +331,7 @@ pub(super) fn normalize_durations(field: &str, value: &str) -> String {
             list.split(',').map(|text| normalize(text).unwrap_or_else(|| text.to_owned()));
         entries.collect::<Vec<_>>().join(",")
     };
-    // A comma in the end of a range is no separator of a list, and stays an error.
+    // A comma in the end of a range is not a separator of a list, and stays an error.
     match value.split_once("..") {
         Some(_) if value.contains(',') => value.to_owned(),
         Some((lower, upper)) => format!("{}..{}", normalize_list(lower), normalize_list(upper)),

@@ -170,7 +170,7 @@ impl ScramChallenge {
         Ok((format!("v={}", STANDARD.encode(signature)).into_bytes(), proof))
     }
 
-    /// Refuses a client that is no controller but uses a password that is only valid between controllers.
+    /// Refuses a client that is not a controller but uses a password that is only valid between controllers.
     /// Kafka refuses it in the same way, because it is not in the metadata log.
     fn controller_only_rejection(&self) -> LoginRejection {
         let user = name_for_log(&self.user);

@@ -326,7 +326,7 @@ fn delegation_token_authenticates_as_its_owner() {
         ("n,,n=id,r=x", 5_000, "58 later"),
         ("n,,n=id,r=x,tokenauth=true", 0, "58 later"),
         ("n,,n=other,r=x,tokenauth=true", 5_000, "58 later"),
-        // This node's own name is no token.
+        // This node's own name is not a token.
         ("n,,n=c,r=x,tokenauth=true", 5_000, "58 later"),
     ] {
         let mut connection =

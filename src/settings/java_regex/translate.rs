@@ -185,7 +185,7 @@ impl Translator {
                     };
                     let repetition = self.take_until('}').filter(is_repetition);
                     let repetition =
-                        repetition.ok_or("a { that is no quantifier needs a backslash")?;
+                        repetition.ok_or("a { that is not a quantifier needs a backslash")?;
                     self.output.extend(["{", &repetition, "}"]);
                     after_quantifier = true;
                 }
@@ -338,7 +338,7 @@ impl Translator {
             other => return Ok(Atom::Char(other)),
         };
         let decoded_char = u32::from_str_radix(&code, 16).ok().and_then(char::from_u32);
-        decoded_char.map(Atom::Char).ok_or_else(|| format!("{code} is no character code"))
+        decoded_char.map(Atom::Char).ok_or_else(|| format!("{code} is not a character code"))
     }
 
     /// After `\p`.

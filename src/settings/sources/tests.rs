@@ -70,20 +70,20 @@ fn missing_controller_keys_are_reported() {
     assert_formation_errors(
         &edited_config("voters=", "voter="),
         &["server.properties describes a controller without controller.quorum.voters or \
-           controller.quorum.bootstrap.servers; it has controller.quorum.voter, which is no key: \
+           controller.quorum.bootstrap.servers; it has controller.quorum.voter, which is not a key: \
            controller.quorum.voters is"],
     );
     assert_formation_errors(
         &edited_config("listeners=", "listener="),
         &[
-            "server.properties describes a controller without listeners; it has listener, which is no key: listeners \
+            "server.properties describes a controller without listeners; it has listener, which is not a key: listeners \
            is",
         ],
     );
     // The default node id is not among the voters, but the missing keys are reported first.
     assert_rejected(
         &edited_config("node.id", "Node.Id"),
-        "server.properties describes a controller without node.id; it has Node.Id, which is no key: node.id is",
+        "server.properties describes a controller without node.id; it has Node.Id, which is not a key: node.id is",
     );
     assert_formation_errors(
         "node.id=1\nnum.partitions=3",

@@ -203,7 +203,7 @@ fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<ReplacementPart>
                 let digits = chars.as_str();
                 let first_digit = digits.chars().next().and_then(|ch| ch.to_digit(10));
                 let mut number = first_digit
-                    .ok_or_else(|| replacement_error("a $ that is no group needs a backslash"))?;
+                    .ok_or_else(|| replacement_error("a $ that is not a group needs a backslash"))?;
                 if number as usize > groups {
                     if groups == 0 {
                         return Err(replacement_error("the pattern has no group"));
@@ -343,7 +343,7 @@ mod tests {
             ("RULE:a*+/b/", "possessive quantifiers are not supported"),
             ("RULE:(a/b/", "its pattern (a cannot be used: unclosed group"),
             ("RULE:a/$1/", "the pattern has no group"),
-            ("RULE:(a)/$x/", "a $ that is no group needs a backslash"),
+            ("RULE:(a)/$x/", "a $ that is not a group needs a backslash"),
             ("RULE:(a)/${x}/", "the pattern has no group of that name"),
             ("RULE:((a{1000}){1000}){1000}/b/", "size"),
         ] {

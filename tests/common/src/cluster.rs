@@ -87,7 +87,7 @@ impl Environment {
         })
     }
 
-    /// The same with another heap limit for Apache's controllers, such as `-Xmx4G`.
+    /// This environment with another heap limit for Apache's controllers, such as `-Xmx4G`.
     pub fn with_heap(&self, option: &'static str) -> Self {
         Self { heap_option: Some(option), ..self.clone() }
     }

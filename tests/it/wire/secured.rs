@@ -147,7 +147,7 @@ async fn only_controllers_may_send_peer_requests() {
     );
     assert!(
         send_and_receive_frame(&mut alice, PEER_KEY, 0, b"x").await.is_empty(),
-        "she is no controller"
+        "she is not a controller"
     );
     secured_server.server.wait_for_closed_connections(CloseReason::Peer, 1).await;
 

@@ -173,7 +173,7 @@ fn parse_request(mut frame: Bytes) -> Result<(i32, MigrationRequest)> {
 fn checked_file_path(folder: &Path, name: &str) -> Result<PathBuf> {
     ensure!(
         Path::new(name).file_name().is_some_and(|file_name| file_name == name),
-        "{name} is no file name"
+        "{name} is not a file name"
     );
     Ok(folder.join(name))
 }
@@ -282,7 +282,7 @@ mod tests {
         let escaping_request =
             MigrationRequest::ReadFile { name: "../other".to_owned(), position: 0 };
         let error = send_migration_request(&mut peer, &escaping_request).await.unwrap_err();
-        assert_eq!(error.to_string(), "../other is no file name");
+        assert_eq!(error.to_string(), "../other is not a file name");
         peer.send(&ApiVersionsRequest::default(), VERSION).await.expect_err("a broker's request");
     }
 

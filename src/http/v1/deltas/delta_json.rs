@@ -14,7 +14,7 @@ use crate::records::{DelegationTokenRecord, UserScramCredentialRecord};
 /// A change.
 #[derive(Serialize, ToSchema)]
 pub(super) struct DeltaJson {
-    /// The end offset from which it is true. The changes of one record share it, so it is no cursor.
+    /// The end offset from which it is true. The changes of one record share it, so it is not a cursor.
     offset: i64,
     /// Its log time, milliseconds since 1970.
     time: i64,

@@ -122,7 +122,7 @@ pub(crate) const SCENARIOS: &[&[Draw]] = &[
         |_| create_topic_request("listed", &[&[1]], &[]),
         |_| {
             Ok(alter_topic_config(RATIO, 0, Some("NaN"))?
-                .with_scenario("a ratio that is no number"))
+                .with_scenario("a ratio that is not a number"))
         },
     ],
     &[

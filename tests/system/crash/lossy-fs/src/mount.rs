@@ -126,7 +126,7 @@ fn done(result: Result<(), Trouble>, reply: ReplyEmpty) {
     }
 }
 
-/// Names that are no text are nobody's here.
+/// Names that are not text are nobody's here.
 fn text(name: &OsStr) -> &str {
     name.to_str().unwrap_or("?")
 }
