@@ -8,7 +8,7 @@ use openraft::raft::responder::Responder;
 use openraft::type_config::alias;
 use openraft::vote::leader_id_std;
 
-use crate::ids::{BrokerId, Endpoint, Epoch, Uuid, Voter};
+use crate::ids::{BrokerId, Endpoint, Epoch, Uuid, Voter, VotingStatus};
 
 /// The type parameters of openraft. There is one leader per term, so that a term can be Kafka's leader epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -147,7 +147,7 @@ impl Member {
 
     /// Whether its metadata directory has this id, as far as is known.
     pub(crate) fn matches_directory(&self, directory_id: Uuid) -> bool {
-        self.directory_id == directory_id || self.directory_id.is_nil()
+        VotingStatus::of(Some(self.directory_id), true, directory_id).is_member()
     }
 
     /// The member as the other modules see it.
