@@ -143,9 +143,9 @@ impl NodeBuilder {
                     tokio::time::sleep(READY_CHECK_INTERVAL).await;
                 }
             };
-            tokio::time::timeout(READY_TIMEOUT, readiness)
-                .await
-                .context("the node is not ready: its quorum has no leader, or it is not a member")?;
+            tokio::time::timeout(READY_TIMEOUT, readiness).await.context(
+                "the node is not ready: its quorum has no leader, or it is not a member",
+            )?;
             let (kafka_addresses, http_addresses) = node.addresses();
             let kafka_address = *kafka_addresses.first().context("the node has no listener")?;
             let http_address = http_addresses.first().copied();

@@ -126,7 +126,8 @@ impl MetaProperties {
             version => bail!("version={version}: it must be 1"),
         }
         let node_id = text("node.id")?;
-        let node_id = node_id.parse().with_context(|| format!("node.id={node_id} is not a number"))?;
+        let node_id =
+            node_id.parse().with_context(|| format!("node.id={node_id} is not a number"))?;
         let directory_id = match properties.get("directory.id") {
             None => Uuid::nil(),
             Some(id) => {

@@ -114,7 +114,7 @@ impl<'a> PartitionView<'a> {
     pub fn stamp(self) -> Stamp {
         self.image.stamp_at_offset(self.row.last_change_offset)
     }
-    pub(super) fn last_change_offset(self) -> Offset {
+    pub(crate) fn last_change_offset(self) -> Offset {
         self.row.last_change_offset
     }
     /// The cursor after this partition, to continue an iteration.

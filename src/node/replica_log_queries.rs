@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::stream::{self, SelectAll};
+use futures::stream::{self, BoxStream, SelectAll};
 use futures::{FutureExt, StreamExt};
 use tokio::sync::{Semaphore, watch};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep};
 
 use super::replica_log_client::{Throttled, query_logs};
 use crate::client::broker_client::BrokerConnector;
@@ -24,15 +24,13 @@ use crate::settings::Settings;
 use crate::sockets::open_files::OpenFileBudget;
 use crate::time_and_random::Clock;
 
-/// Most partitions in one request.
-const PARTITIONS_PER_REQUEST_MAX: usize = 5_000;
 /// Most connections to one broker. A query takes many round trips, and the elections wait only for a limited time.
 const CONNECTIONS_PER_BROKER_MAX: usize = 8;
 /// The shortest pause between two searches for due queries.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 /// The shortest pause between two searches of the metadata log.
 const HISTORY_INTERVAL: Duration = Duration::from_millis(250);
-/// A pause is at least this many times as long as the search before it.
+/// A pause is this many times as long as the search before it.
 const PAUSE_FACTOR: u32 = 4;
 /// Most records of the metadata log that are searched for changes of ISRs. An idle cluster writes them in three days.
 const HISTORY_RECORDS_MAX: Offset = 500_000;
@@ -51,6 +49,16 @@ pub(super) struct ReplicaLogQueries {
 
 /// The answers of a broker, with the image from which its queries were made.
 type BrokerResult = (Image, BrokerId, Vec<(LogQuery, QueryResult)>);
+
+/// The queries whose results are not stored yet.
+#[derive(Default)]
+struct OpenQueries<'a> {
+    results: SelectAll<BoxStream<'a, BrokerResult>>,
+    /// How many results each broker has yet to give. No count is zero.
+    part_counts: BTreeMap<BrokerId, usize>,
+    /// The brokers whose quota has been logged in this outage.
+    throttled_brokers: BTreeSet<BrokerId>,
+}
 
 impl ReplicaLogQueries {
     /// The task and its results. `None` if the settings allow no queries.
@@ -74,52 +82,77 @@ impl ReplicaLogQueries {
 
     async fn query_brokers(&self) {
         let connections = Semaphore::new(OpenFileBudget::of_process().broker_requests);
-        // The queries of a broker stay due until their results are stored.
-        let mut open_part_counts: BTreeMap<BrokerId, usize> = BTreeMap::new();
-        let mut attempts = SelectAll::new();
-        let (throttle_reason, mut throttled_brokers) = (Throttled.to_string(), BTreeSet::new());
+        let mut open = OpenQueries::default();
         loop {
             let began = Instant::now();
+            let searched_brokers = self.idle_brokers(&open);
             if let Some(state) = self.state_with_offline_partitions() {
-                let (image, now) = (state.image.clone(), self.clock.ticks());
-                let logs = Arc::clone(&self.logs.borrow());
-                let busy_brokers = open_part_counts.keys().copied().collect();
-                let search =
-                    spawn_blocking(move || logs.due_queries_except(&image, &busy_brokers, now));
-                for (broker, queries) in search.await.unwrap_or_default() {
-                    let mut parts = Vec::new();
-                    for part in queries.chunks(PARTITIONS_PER_REQUEST_MAX) {
-                        let image = state.image.clone();
-                        parts.push(
-                            self.query_broker(&connections, image, broker, part.to_vec()).boxed(),
-                        );
-                    }
-                    open_part_counts.insert(broker, parts.len());
-                    attempts.push(
-                        stream::iter(parts).buffer_unordered(CONNECTIONS_PER_BROKER_MAX).boxed(),
-                    );
-                }
+                self.begin_due_queries(&connections, &state.image, &mut open).await;
             } else if !self.logs.borrow().is_empty() {
                 self.logs.send_replace(Arc::default());
-                throttled_brokers.clear();
+                open.throttled_brokers.clear();
             }
-            let next_search = Instant::now() + SEARCH_INTERVAL.max(began.elapsed() * PAUSE_FACTOR);
-            while let Ok(Some(result)) = timeout_at(next_search, attempts.next()).await {
-                open_part_counts.entry(result.1).and_modify(|count| *count -= 1);
-                if matches!(result.2.last(), Some((_, Err(it))) if *it.reason == throttle_reason)
-                    && throttled_brokers.insert(result.1)
-                {
-                    tracing::warn!(
-                        broker = result.1.0,
-                        reason = %Throttled,
-                        "cannot ask a broker for all logs at once; offline partitions may be elected without a comparison"
-                    );
+
+            // A search of a million partitions takes a second. The pause after it would use up the
+            // time for the answers of a broker that has just started, or that needs a second query.
+            let pause_end = Instant::now() + began.elapsed() * PAUSE_FACTOR;
+            let finished_brokers = &searched_brokers & &self.idle_brokers(&open);
+            loop {
+                self.store_results_during(sleep(SEARCH_INTERVAL), &mut open).await;
+                let may_have_new_queries = !self.idle_brokers(&open).is_subset(&finished_brokers);
+                if may_have_new_queries || Instant::now() >= pause_end {
+                    break;
                 }
-                let is_last_part = open_part_counts.get(&result.1) == Some(&0);
-                self.store(result, is_last_part).await;
             }
-            open_part_counts.retain(|_, count| *count > 0);
-            tokio::time::sleep_until(next_search).await;
+        }
+    }
+
+    /// The running brokers without open queries; none while all partitions have leaders.
+    fn idle_brokers(&self, open: &OpenQueries<'_>) -> BTreeSet<BrokerId> {
+        let Some(state) = self.state_with_offline_partitions() else { return BTreeSet::new() };
+        let running = state.image.brokers().filter(|broker| broker.is_active());
+        running.map(|broker| broker.id).filter(|id| !open.part_counts.contains_key(id)).collect()
+    }
+
+    async fn begin_due_queries<'a>(
+        &'a self,
+        connections: &'a Semaphore,
+        image: &Image,
+        open: &mut OpenQueries<'a>,
+    ) {
+        let (searched_image, now) = (image.clone(), self.clock.ticks());
+        let logs = Arc::clone(&self.logs.borrow());
+        // The queries of a broker stay due until their results are stored.
+        let busy_brokers = open.part_counts.keys().copied().collect();
+        let search =
+            spawn_blocking(move || logs.due_queries_except(&searched_image, &busy_brokers, now));
+        for (broker, queries) in self.store_results_during(search, open).await.unwrap_or_default() {
+            let mut parts = Vec::new();
+            for part in queries {
+                parts.push(self.query_broker(connections, image.clone(), broker, part).boxed());
+            }
+            open.part_counts.insert(broker, parts.len());
+            open.results
+                .push(stream::iter(parts).buffer_unordered(CONNECTIONS_PER_BROKER_MAX).boxed());
+        }
+    }
+
+    /// Continues the open queries until this future has finished.
+    async fn store_results_during<F: Future>(
+        &self,
+        future: F,
+        open: &mut OpenQueries<'_>,
+    ) -> F::Output {
+        let mut future = std::pin::pin!(future);
+        loop {
+            let result = tokio::select! {
+                biased;
+                output = &mut future => return output,
+                Some(result) = open.results.next() => result,
+            };
+            open.note_result(&result);
+            let is_last_part = !open.part_counts.contains_key(&result.1);
+            self.store(result, is_last_part).await;
         }
     }
 
@@ -191,6 +224,24 @@ impl ReplicaLogQueries {
         let is_needed =
             state.quorum.active && !state.is_transferred() && state.image.counts().leaderless > 0;
         is_needed.then_some(state)
+    }
+}
+
+impl OpenQueries<'_> {
+    fn note_result(&mut self, (_, broker, results): &BrokerResult) {
+        self.part_counts.entry(*broker).and_modify(|count| *count -= 1);
+        self.part_counts.retain(|_, count| *count > 0);
+        let is_throttled = matches!(
+            results.last(),
+            Some((_, Err(failure))) if *failure.reason == Throttled.to_string()
+        );
+        if is_throttled && self.throttled_brokers.insert(*broker) {
+            tracing::warn!(
+                broker = broker.0,
+                reason = %Throttled,
+                "cannot ask a broker for all logs at once; offline partitions may be elected without a comparison"
+            );
+        }
     }
 }
 

@@ -344,7 +344,7 @@ impl BrokerChangePlan {
                 change.recovering = true;
             } else if partition.leader == Some(self.broker)
                 && change.election != Election::Unclean
-                && ctx.settings.added().compares_logs
+                && eligibility.compares_logs
             {
                 // A leader is complete, but it reports the end of its recovery only when a follower joins its ISR.
                 change.recovering = false;

@@ -6,7 +6,7 @@ use std::cell::{Cell, OnceCell};
 use super::configs::{ConfigLayers, overrides};
 use super::maintenance::demotions::Demotions;
 use super::maintenance::{broker_reliability, protected_replicas};
-use super::offline_partitions::{Candidates, ElectionOutcome, UncleanElection};
+use super::offline_partitions::{Candidates, ElectionOutcome, UncleanElection, replica_answers};
 use super::partition_change::{
     AddedRules, ChosenLeader, Election, ElectionContext, PartitionChange,
 };
@@ -30,7 +30,8 @@ pub struct LeaderEligibility<'a> {
     chosen_broker: Option<BrokerId>,
     /// Whether an ElectLeaders request asks for the elections.
     is_requested: bool,
-    compares_logs: bool,
+    pub(super) compares_logs: bool,
+    pub(super) log_comparison_wait_ms: Option<i64>,
     /// The shortest remaining time of the elections so far that wait until a time limit.
     remaining_wait_ms: Cell<Option<i64>>,
     /// Whether brokers and directories that wait for their removal from ISRs can still lead.
@@ -55,7 +56,7 @@ pub struct TopicElectionConfig {
 impl<'a> LeaderEligibility<'a> {
     /// The brokers in their current state.
     pub fn of(ctx: &'a DecisionContext<'a>) -> Self {
-        let features = ctx.image.features();
+        let (features, settings) = (ctx.image.features(), ctx.settings.added());
         Self {
             ctx,
             metadata_version: metadata_version(ctx.image),
@@ -65,7 +66,8 @@ impl<'a> LeaderEligibility<'a> {
             unfencing_broker: None,
             chosen_broker: None,
             is_requested: false,
-            compares_logs: ctx.settings.added().compares_logs,
+            compares_logs: settings.compares_logs,
+            log_comparison_wait_ms: settings.log_comparison_wait_ms,
             remaining_wait_ms: Cell::new(None),
             should_ignore_plans: false,
             config_layers: OnceCell::new(),
@@ -138,7 +140,8 @@ impl<'a> LeaderEligibility<'a> {
                 let chosen = ChosenLeader { broker, is_intact: false };
                 return self.is_running(broker, target).then_some(chosen);
             }
-            let candidates = Candidates::of(self.ctx, self, target);
+            let answers = replica_answers(self.ctx, target);
+            let candidates = Candidates::of(self.ctx, self, target, &answers);
             match candidates.elect(kafkas_choice, unclean) {
                 ElectionOutcome::Leader(broker) => {
                     return Some(ChosenLeader { broker, is_intact: candidates.is_intact(broker) });

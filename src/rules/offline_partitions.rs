@@ -26,7 +26,7 @@ use std::cmp::Reverse;
 use kafka_protocol::error::ResponseError;
 
 use self::candidates::Candidate;
-pub(super) use self::candidates::Candidates;
+pub(super) use self::candidates::{Candidates, replica_answers};
 use self::unclean_setting::UncleanSince;
 use self::waits::LimitedWait;
 use super::leader_eligibility::is_online;

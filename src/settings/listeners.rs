@@ -105,7 +105,10 @@ pub fn parse_protocols(text: &str) -> Result<ProtocolMap, String> {
             .ok_or_else(|| format!("it must be NAME:PROTOCOL,..., but {entry} is not"))?;
         let protocol = protocol.trim().to_uppercase();
         if !PROTOCOLS.contains(&protocol.as_str()) {
-            return Err(format!("{protocol} is not a protocol; there are {}", PROTOCOLS.join(", ")));
+            return Err(format!(
+                "{protocol} is not a protocol; there are {}",
+                PROTOCOLS.join(", ")
+            ));
         }
         map.insert(name.trim().to_uppercase(), protocol);
     }

@@ -6,8 +6,9 @@ use crate::ids::{BrokerId, Offset};
 use crate::image::Partition;
 use crate::rules::DecisionContext;
 use crate::rules::leader_eligibility::{LeaderEligibility, is_online};
-use crate::rules::replica_logs::isr_history::{IsrHistory, LastSync};
-use crate::rules::replica_logs::{ReplicaLog, StoredAnswer};
+use crate::rules::replica_logs::isr_history::{LastSync, OutageHistory};
+use crate::rules::replica_logs::{ReplicaAnswer, ReplicaLog};
+use crate::time_and_random::Ticks;
 
 /// The replicas of a partition without a leader, in the order of the assignment.
 pub(crate) struct Candidates<'a> {
@@ -16,6 +17,10 @@ pub(crate) struct Candidates<'a> {
     pub(super) partition: &'a Partition,
     /// `None` unless `unclean.leader.election.enable` is true.
     pub(super) unclean_since: Option<UncleanSince>,
+    /// `None` until the metadata log has been searched for this partition.
+    pub(super) history: Option<OutageHistory<'a>>,
+    /// `yakt.log.comparison.wait.ms`; `None` if the wait has no limit.
+    pub(super) wait_limit_ms: Option<i64>,
     replicas: Vec<Candidate<'a>>,
 }
 
@@ -43,47 +48,53 @@ pub(super) struct Candidate<'a> {
     pub(super) is_answer_expected: bool,
     /// Why it has not answered although it runs.
     pub(super) failure: Option<&'a str>,
+    /// When the first query to its broker has ended.
+    pub(super) first_result_at: Option<Ticks>,
     pub(super) last_sync: LastSync,
 }
 
+/// What the replicas have answered, in the order of the assignment.
+pub(crate) fn replica_answers(
+    ctx: &DecisionContext<'_>,
+    partition: &Partition,
+) -> Vec<ReplicaAnswer> {
+    let key = (partition.topic_id, partition.index);
+    let answer = |broker: &BrokerId| match &ctx.soft_state.replica_logs {
+        Some(logs) => logs.answer(ctx.image, *broker, key, partition.leader_epoch),
+        None => ReplicaAnswer::default(),
+    };
+    partition.replicas.iter().map(answer).collect()
+}
+
 impl<'a> Candidates<'a> {
+    /// `answers` are the [`replica_answers`] of this partition.
     pub(crate) fn of(
         ctx: &'a DecisionContext<'a>,
         eligibility: &LeaderEligibility<'_>,
         partition: &'a Partition,
+        answers: &'a [ReplicaAnswer],
     ) -> Self {
         let topic = ctx.image.topic(partition.topic_id);
         let allows_unclean = topic.is_some_and(|topic| eligibility.topic(topic).unclean);
         let unclean_since = allows_unclean.then(|| UncleanSince::of(ctx, partition));
-        let mut candidates = Self { ctx, partition, unclean_since, replicas: Vec::new() };
+        let history =
+            ctx.soft_state.replica_logs.as_ref().and_then(|logs| logs.history.outage(partition));
         // A sessionless broker has no process that could answer.
         let can_query = ctx.soft_state.replica_logs.is_some()
             && partition.replicas.len() > 1
             && !partition.replicas.iter().any(|id| ctx.image.is_sessionless(*id));
-        let is_running = |broker: BrokerId| eligibility.is_running(broker, partition);
-        let last_leader =
-            last_leader(partition).or_else(|| candidates.history()?.last_leader(partition));
-        let answer = |broker| candidates.answer(broker).filter(|_| can_query);
-        let log = |broker| match is_running(broker) {
-            true => answer(broker)?.log(),
-            false if last_leader == Some(broker) || is_marked(partition, broker) => {
-                let key = (partition.topic_id, partition.index);
-                ctx.soft_state.replica_logs.as_ref()?.last_log(broker, key, partition.leader_epoch)
-            }
-            false => None,
-        };
-        let logs = || partition.replicas.iter().filter_map(|id| log(*id));
-        let candidate = |&broker: &BrokerId| {
-            let (log, is_running) = (log(broker), is_running(broker));
-            let answer = answer(broker).filter(|_| is_running);
+        let last_leader = last_leader(partition).or_else(|| history.as_ref()?.last_leader());
+
+        let candidate = |(&broker, answer): (&BrokerId, &'a ReplicaAnswer)| {
+            let is_running = eligibility.is_running(broker, partition);
+            let is_asked = can_query && is_running;
             let is_last_leader = last_leader == Some(broker);
             let has_new_directory = is_marked(partition, broker);
-            let can_answer = can_query
-                && is_running
-                && !answer.is_some_and(|answer| answer.is_unavailable(ctx.ticks));
-            // A log with a later epoch needs a second query, for the last epoch of the other one.
-            let needs_query =
-                || log.is_none_or(|log| logs().any(|other| log.epoch_to_query(other).is_some()));
+            let log = if is_running {
+                answer.log().filter(|_| can_query)
+            } else {
+                answer.last_log.as_ref().filter(|_| is_last_leader || has_new_directory)
+            };
             Candidate {
                 broker,
                 is_running,
@@ -97,19 +108,28 @@ impl<'a> Candidates<'a> {
                 is_last_leader,
                 follows_last_leader: (is_last_leader && !has_new_directory)
                     || log.is_some_and(|it| it.last_epoch == Some(partition.leader_epoch - 1)),
-                has_only_clean_successors: (candidates.history())
+                has_only_clean_successors: (history.as_ref())
                     .zip(log.and_then(|it| it.last_epoch))
-                    .is_some_and(|(history, epoch)| history.is_clean_after(partition, epoch)),
+                    .is_some_and(|(history, epoch)| history.is_clean_after(epoch)),
                 log,
-                is_answer_expected: can_answer && needs_query(),
-                failure: answer.and_then(|it| Some(&*it.failure.as_ref()?.0.reason)),
-                last_sync: candidates
-                    .history()
-                    .map_or_else(LastSync::default, |it| it.last_sync(partition, broker)),
+                is_answer_expected: is_asked && !answer.is_unavailable(ctx.ticks),
+                failure: answer.failure.as_ref().filter(|_| is_asked).map(|it| &*it.0.reason),
+                first_result_at: answer.first_result_at,
+                last_sync: history.as_ref().map(|it| it.last_sync(broker)).unwrap_or_default(),
             }
         };
-        candidates.replicas = partition.replicas.iter().map(candidate).collect();
-        candidates
+        let mut replicas: Vec<_> = partition.replicas.iter().zip(answers).map(candidate).collect();
+
+        // A replica that has answered is asked again only for the earlier last epoch of another log.
+        for place in 0..replicas.len() {
+            if let Some(log) = replicas[place].log {
+                let mut other_logs = replicas.iter().filter_map(|other| other.log);
+                let needs_query = other_logs.any(|other| log.epoch_to_query(other).is_some());
+                replicas[place].is_answer_expected &= needs_query;
+            }
+        }
+        let wait_limit_ms = eligibility.log_comparison_wait_ms;
+        Self { ctx, partition, unclean_since, history, wait_limit_ms, replicas }
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Candidate<'_>> {
@@ -128,22 +148,23 @@ impl<'a> Candidates<'a> {
     /// The offset from which this broker has been active in the outage; the highest one if that is unknown, or begins now.
     pub(super) fn runs_since(&self, candidate: &Candidate<'_>) -> Offset {
         let broker = self.ctx.image.broker(candidate.broker).filter(|it| it.is_active());
-        let began_at = self.history().and_then(|it| it.leader_lost_at(self.partition));
+        let began_at = self.history.as_ref().and_then(|it| it.leader_lost_at());
         broker.zip(began_at).map_or(Offset::MAX, |(it, began_at)| it.stamp.offset.max(began_at))
     }
 
     /// Whether a new process of this broker has registered, and has not been unfenced yet.
     pub(super) fn is_starting(&self, candidate: &Candidate<'_>) -> bool {
-        let known = self.history().zip(self.ctx.image.broker(candidate.broker));
+        let known =
+            self.ctx.soft_state.replica_logs.as_ref().zip(self.ctx.image.broker(candidate.broker));
         candidate.can_return
-            && known.is_some_and(|(history, broker)| history.is_starting(broker.id, broker.epoch))
+            && known.is_some_and(|(logs, broker)| logs.history.is_starting(broker.id, broker.epoch))
     }
 
     /// Whether this broker has crashed together with the last leader, on a host that still ran.
     pub(super) fn was_killed_with_leader(&self, candidate: &Candidate<'_>) -> bool {
-        let known = self.history().zip(self.ctx.image.broker(candidate.broker));
+        let known = self.history.as_ref().zip(self.ctx.image.broker(candidate.broker));
         let was_killed = known.is_some_and(|(history, broker)| {
-            !broker.in_controlled_shutdown && history.has_host_survived(self.partition, broker.id)
+            !broker.in_controlled_shutdown && history.has_host_survived(broker.id)
         });
         was_killed && candidate.can_return && self.has_failed_with_leader(candidate)
     }
@@ -161,18 +182,8 @@ impl<'a> Candidates<'a> {
 
     /// Whether crash detection saw the host of the last leader alive after its crash, so that its page cache was not lost.
     pub(super) fn has_host_survived(&self) -> bool {
-        let known = self.history().zip(self.iter().find(|it| it.is_last_leader));
-        known.is_some_and(|(history, it)| history.has_host_survived(self.partition, it.broker))
-    }
-
-    pub(super) fn answer(&self, broker: BrokerId) -> Option<&'a StoredAnswer> {
-        let Partition { topic_id, index, leader_epoch, .. } = *self.partition;
-        let logs = self.ctx.soft_state.replica_logs.as_ref()?;
-        logs.find(self.ctx.image, broker, (topic_id, index), leader_epoch)
-    }
-
-    pub(super) fn history(&self) -> Option<&'a IsrHistory> {
-        Some(&self.ctx.soft_state.replica_logs.as_ref()?.history)
+        let known = self.history.as_ref().zip(self.iter().find(|it| it.is_last_leader));
+        known.is_some_and(|(history, it)| history.has_host_survived(it.broker))
     }
 }
 

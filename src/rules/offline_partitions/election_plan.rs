@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::possible_loss::PossibleLoss;
-use super::{Candidate, Candidates, ElectionOutcome, UncleanElection};
+use super::{Candidate, Candidates, ElectionOutcome, UncleanElection, replica_answers};
 use crate::ids::{ApiKey, BrokerId, Millis, PartitionIndex};
 use crate::image::{Image, PartitionView};
 use crate::records::{PartitionChangeRecord, Record};
@@ -153,7 +153,8 @@ impl ElectRequest {
                 continue;
             }
             let partition = view.to_owned();
-            let candidates = Candidates::of(ctx, &LeaderEligibility::of(ctx), &partition);
+            let answers = replica_answers(ctx, &partition);
+            let candidates = Candidates::of(ctx, &LeaderEligibility::of(ctx), &partition, &answers);
             let kafkas_choice = |election| {
                 let eligibility = LeaderEligibility::of(ctx).without_comparison();
                 let record =

@@ -55,7 +55,7 @@ impl UncleanSince {
             return Self::LeaderLoss;
         };
         let history = ctx.soft_state.replica_logs.as_ref().map(|logs| &*logs.history);
-        let lost_at = history.and_then(|history| history.leader_lost_at(partition));
+        let lost_at = history.and_then(|history| history.outage(partition)?.leader_lost_at());
         let changed_at = last_change(ctx, history, stored.topic_name());
         // If the start of the outage is not known, any change may be later.
         let Some(changed_at) = changed_at.filter(|offset| Some(*offset) > lost_at) else {

@@ -97,7 +97,7 @@ impl Candidates<'_> {
 
     /// The time for brokers that are down, and may have records that Kafka's choice has lost.
     fn recovery_time_left(&self, choice: &Candidate<'_>, unclean: UncleanElection) -> i64 {
-        match self.ctx.settings.added().log_comparison_wait_ms {
+        match self.wait_limit_ms {
             // An unclean election gives up the replicas that are down.
             _ if unclean != UncleanElection::Forbidden => 0,
             // The wait without a limit applies instead.
@@ -122,7 +122,7 @@ impl Candidates<'_> {
         if !can_be_confirmed {
             return 0;
         }
-        let limit_ms = self.ctx.settings.added().log_comparison_wait_ms.unwrap_or(i64::MAX);
+        let limit_ms = self.wait_limit_ms.unwrap_or(i64::MAX);
         limit_ms.min(SHORT_ANSWER_WAIT_MS).saturating_sub(self.waited_ms(choice))
     }
 
@@ -139,7 +139,7 @@ impl Candidates<'_> {
     /// The time since Kafka's choice was first electable, so that its restarts do not extend a wait.
     fn waited_ms(&self, choice: &Candidate<'_>) -> i64 {
         let first_electable_at = self.last_change(choice).and_then(|stamp| {
-            self.history()?.first_electable_at(self.partition, choice.broker, stamp.offset)
+            self.history.as_ref()?.first_electable_at(choice.broker, stamp.offset)
         });
         first_electable_at
             .map_or_else(|| self.unchanged_ms(choice), |it| self.elapsed_ms(it, choice))
@@ -155,14 +155,16 @@ impl Candidates<'_> {
                 && view.recovering() == partition.recovering
         })?;
         let Some(broker) = image.broker(candidate.broker) else { return Some(stored.stamp()) };
-        let stamps = [stored.stamp(), broker.stamp].into_iter();
-        stamps.max_by_key(|it| it.offset).filter(|_| broker.is_active() || !candidate.is_running)
+        let is_being_unfenced = candidate.is_running && !broker.is_active();
+        // The time of a partition's change takes a search, so the offsets are compared first.
+        let is_broker_newer = broker.stamp.offset >= stored.last_change_offset();
+        (!is_being_unfenced).then(|| if is_broker_newer { broker.stamp } else { stored.stamp() })
     }
 
     fn elapsed_ms(&self, time: Millis, candidate: &Candidate<'_>) -> i64 {
-        match self.answer(candidate.broker) {
+        match candidate.first_result_at {
             // A wrong clock has left log times in the future.
-            Some(answer) if time > self.ctx.now => self.ctx.ticks.ms_since(answer.first_result_at),
+            Some(answered_at) if time > self.ctx.now => self.ctx.ticks.ms_since(answered_at),
             _ => self.ctx.now - time,
         }
     }

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
 
 use super::partition_map::PartitionMap;
 use crate::ids::{
@@ -25,8 +25,8 @@ const SLICE_MS_MAX: i64 = 2_000;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct IsrHistory {
     partitions: PartitionMap<PartitionHistory>,
-    /// The times of the batches, by their first offsets. The partitions store only offsets.
-    times: OrdMap<Offset, BatchTime>,
+    /// The times of the batches, sorted by their first offsets. The partitions store only offsets.
+    times: Arc<Vec<(Offset, BatchTime)>>,
     /// The records that fence (`false`) and unfence (`true`) each broker.
     fence_changes: BTreeMap<BrokerId, Vec<(Stamp, bool)>>,
     /// The records that unfence any broker.
@@ -45,23 +45,31 @@ pub(crate) struct IsrHistory {
     active_ms: i64,
 }
 
-#[derive(Clone, Debug)]
+/// The history of one partition without a leader.
+pub(crate) struct OutageHistory<'a> {
+    cluster: &'a IsrHistory,
+    partition: &'a Partition,
+    own: PartitionHistory,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct PartitionHistory {
     leader_epoch: Epoch,
     /// The number of records so far that have raised the leader epoch.
     epoch_count: Epoch,
     /// That number after the last unclean election.
     unclean_epoch_count: Epoch,
-    replicas: Box<[(BrokerId, IsrMembership)]>,
+    /// By broker id.
+    replicas: Vec<(i32, IsrMembership)>,
     leader_loss: Option<Offset>,
     /// The last change of the replicas that can lead without an unclean election.
     last_isr_change: Option<Offset>,
     /// The last known leader and the ELR, as the changes of the partition have left them. A ClearElrRecord erases both.
-    last_known_leader: Option<BrokerId>,
+    last_known_leader: Option<i32>,
     is_elr_empty: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 enum IsrMembership {
     /// No record so far has an ISR.
     Unknown,
@@ -100,9 +108,10 @@ impl IsrHistory {
     /// An empty history of the offline partitions of this image, which takes the batches from this offset on.
     pub(crate) fn new(image: &Image, start_offset: Offset) -> Self {
         let offline_partitions = image.partitions().filter(|view| view.leader().is_none());
-        let mut times = OrdMap::new();
+        let mut history = Self { end_offset: start_offset, ..Self::default() };
         for broker in image.brokers().filter(|it| it.fenced && it.stamp.offset < start_offset) {
-            times.insert(broker.stamp.offset, BatchTime { time: broker.stamp.time, active_ms: 0 });
+            history
+                .set_time(broker.stamp.offset, BatchTime { time: broker.stamp.time, active_ms: 0 });
         }
         let initial_state = |id: BrokerId| match image.broker(id) {
             Some(broker) if broker.fenced && broker.stamp.offset < start_offset => {
@@ -110,21 +119,20 @@ impl IsrHistory {
             }
             _ => IsrMembership::Unknown,
         };
-        let mut partitions = PartitionMap::default();
         for view in offline_partitions.take(image.counts().leaderless) {
-            let history = || PartitionHistory {
+            let partition = PartitionHistory {
                 leader_epoch: view.leader_epoch(),
                 epoch_count: 0,
                 unclean_epoch_count: 0,
-                replicas: view.replicas().iter().map(|id| (*id, initial_state(*id))).collect(),
+                replicas: view.replicas().iter().map(|id| (id.0, initial_state(*id))).collect(),
                 leader_loss: None,
                 last_isr_change: None,
                 last_known_leader: None,
                 is_elr_empty: false,
             };
-            partitions.get_or_insert_with((view.topic_id(), view.index()), history);
+            history.partitions.insert((view.topic_id(), view.index()), &partition);
         }
-        Self { partitions, times, end_offset: start_offset, ..Self::default() }
+        history
     }
 
     /// Whether this has all offline partitions of the image in their leader epochs, so that it only needs newer batches.
@@ -163,7 +171,7 @@ impl IsrHistory {
         }
         if is_relevant {
             let time = BatchTime { time: batch.time(), active_ms: self.active_ms };
-            self.times.insert(batch.base_offset(), time);
+            self.set_time(batch.base_offset(), time);
         }
         is_relevant
     }
@@ -173,79 +181,11 @@ impl IsrHistory {
         std::mem::replace(&mut self.ended_processes, ended) != self.ended_processes
     }
 
-    /// When this replica was last in sync.
-    pub(crate) fn last_sync(&self, partition: &Partition, broker: BrokerId) -> LastSync {
-        let Some(history) = self.find(partition) else { return LastSync::default() };
-        let outage_ms = history.leader_loss.map_or(0, |offset| self.time_at(offset).active_ms);
-        let left = |offset: Offset| {
-            let BatchTime { time, active_ms } = self.time_at(offset);
-            LastSync {
-                ms_before_outage: (outage_ms - active_ms).max(0),
-                epoch: None,
-                left_at: Some(time),
-                was_fenced: matches!(self.next_fence_change(broker, offset), Some((_, false))),
-            }
-        };
-        match history.state(broker) {
-            // Without ELR the last leader stays in the ISR.
-            _ if partition.isr.contains(&broker) => LastSync::default(),
-            None | Some(IsrMembership::InSync) => LastSync::default(),
-            Some(IsrMembership::Left { offset, epoch_count }) => {
-                let epoch = history.leader_epoch - (history.epoch_count - epoch_count);
-                LastSync { epoch: Some(epoch), ..left(offset) }
-            }
-            Some(IsrMembership::LeftAtOrBefore(offset)) => left(offset),
-            Some(IsrMembership::Unknown) => {
-                LastSync { ms_before_outage: outage_ms, ..LastSync::default() }
-            }
-            Some(IsrMembership::Never) => {
-                LastSync { ms_before_outage: i64::MAX, ..LastSync::default() }
-            }
-        }
-    }
-
-    /// The offset of the record that took the leader away.
-    pub(crate) fn leader_lost_at(&self, partition: &Partition) -> Option<Offset> {
-        self.find(partition)?.leader_loss
-    }
-
-    /// Whether the process that this broker had when the partition lost its leader was seen to end on a running host.
-    pub(crate) fn has_host_survived(&self, partition: &Partition, broker: BrokerId) -> bool {
-        let Some(lost_at) = self.leader_lost_at(partition) else { return false };
-        // The epoch of a broker is the first offset of its registration, which can itself take the leadership away.
-        let earlier = (broker, BrokerEpoch::MIN)..(broker, lost_at);
-        let has_led = |process: &&(BrokerId, BrokerEpoch)| {
-            self.processes.get(process).is_none_or(|offset| *offset < lost_at)
-        };
-        let ended_process = self.ended_processes.range(earlier.clone()).rfind(has_led);
-        let last_process = self.processes.range(earlier).map(|(process, _)| process).rfind(has_led);
-        ended_process.is_some() && ended_process >= last_process
-    }
-
-    /// Whether the history shows the elections of all later leader epochs, and none of them was unclean.
-    pub(crate) fn is_clean_after(&self, partition: &Partition, epoch: Epoch) -> bool {
-        self.find(partition)
-            .is_some_and(|it| epoch >= it.leader_epoch - it.epoch_count + it.unclean_epoch_count)
-    }
-
-    /// The last leader that Kafka would elect if no change of `min.insync.replicas` had erased it.
-    pub(crate) fn last_leader(&self, partition: &Partition) -> Option<BrokerId> {
-        let history = self.find(partition).filter(|it| it.is_elr_empty)?;
-        history.last_known_leader
-    }
-
-    /// When this broker first ran after the last change of the partition's ISR or ELR. `None` unless the history includes
-    /// the record at `known_offset`.
-    pub(crate) fn first_electable_at(
-        &self,
-        partition: &Partition,
-        broker: BrokerId,
-        known_offset: Offset,
-    ) -> Option<Millis> {
-        let change = self.last_isr_change(partition)?;
-        let unfencing =
-            self.next_fence_change(broker, change.offset).filter(|(_, is_unfenced)| *is_unfenced);
-        (known_offset < self.end_offset).then(|| unfencing.map_or(change, |it| it.0).time)
+    /// The history of this partition; `None` unless it is known in its present leader epoch.
+    pub(crate) fn outage<'a>(&'a self, partition: &'a Partition) -> Option<OutageHistory<'a>> {
+        let own = self.partitions.get((partition.topic_id, partition.index))?;
+        let is_current = own.leader_epoch == partition.leader_epoch;
+        is_current.then_some(OutageHistory { cluster: self, partition, own })
     }
 
     /// Whether this process has registered within the history or after it, and was never unfenced.
@@ -264,14 +204,9 @@ impl IsrHistory {
     pub(crate) fn first_check_since(&self, partition: &Partition, offset: Offset) -> Option<Stamp> {
         let earlier_count = self.unfencings.partition_point(|stamp| stamp.offset < offset);
         let unfencing = self.unfencings.get(earlier_count).copied();
-        let isr_change = self.last_isr_change(partition).filter(|stamp| stamp.offset >= offset);
+        let isr_change = self.outage(partition).and_then(|outage| outage.last_isr_change());
+        let isr_change = isr_change.filter(|stamp| stamp.offset >= offset);
         unfencing.into_iter().chain(isr_change).min()
-    }
-
-    /// The last change of the replicas that can lead without an unclean election.
-    fn last_isr_change(&self, partition: &Partition) -> Option<Stamp> {
-        let offset = self.find(partition)?.last_isr_change?;
-        Some(Stamp { offset, time: self.time_at(offset).time })
     }
 
     fn add_config(&mut self, record: &ConfigRecord, offset: Offset) {
@@ -292,14 +227,14 @@ impl IsrHistory {
         changes.get(changes.partition_point(|(stamp, _)| stamp.offset < after)).copied()
     }
 
-    fn find(&self, partition: &Partition) -> Option<&PartitionHistory> {
-        let history = self.partitions.get((partition.topic_id, partition.index));
-        history.filter(|it| it.leader_epoch == partition.leader_epoch)
+    fn set_time(&mut self, offset: Offset, time: BatchTime) {
+        let times = Arc::make_mut(&mut self.times);
+        times.insert(times.partition_point(|(start, _)| *start <= offset), (offset, time));
     }
 
     /// The time of an offset that a partition stores.
     fn time_at(&self, offset: Offset) -> BatchTime {
-        let batch = self.times.get_prev(&offset);
+        let batch = self.times[..self.times.partition_point(|(start, _)| *start <= offset)].last();
         debug_assert!(batch.is_some(), "the history has the time of offset {offset}");
         batch.map_or_else(BatchTime::default, |(_, time)| *time)
     }
@@ -308,16 +243,18 @@ impl IsrHistory {
         match record {
             Record::Partition(created) => {
                 let key = (created.topic_id, created.partition_id);
-                let Some(history) = self.partitions.get_mut(key) else { return false };
+                let Some(mut history) = self.partitions.get(key) else { return false };
                 for (replica, state) in &mut history.replicas {
-                    let is_in_sync = created.isr.contains(replica);
+                    let is_in_sync = created.isr.contains(&BrokerId(*replica));
                     *state = if is_in_sync { IsrMembership::InSync } else { IsrMembership::Never };
                 }
+                self.partitions.insert(key, &history);
             }
             Record::PartitionChange(change) => {
                 let key = (change.topic_id, change.partition_id);
-                let Some(history) = self.partitions.get_mut(key) else { return false };
+                let Some(mut history) = self.partitions.get(key) else { return false };
                 history.add_change(change, stamp.offset);
+                self.partitions.insert(key, &history);
             }
             Record::RegisterBroker(it) => {
                 self.processes.entry((it.broker_id, it.broker_epoch)).or_insert(stamp.offset);
@@ -336,15 +273,103 @@ impl IsrHistory {
     }
 }
 
+impl OutageHistory<'_> {
+    /// When this replica was last in sync.
+    pub(crate) fn last_sync(&self, broker: BrokerId) -> LastSync {
+        let history = &self.own;
+        let outage_ms =
+            history.leader_loss.map_or(0, |offset| self.cluster.time_at(offset).active_ms);
+        let left = |offset: Offset| {
+            let BatchTime { time, active_ms } = self.cluster.time_at(offset);
+            LastSync {
+                ms_before_outage: (outage_ms - active_ms).max(0),
+                epoch: None,
+                left_at: Some(time),
+                was_fenced: matches!(
+                    self.cluster.next_fence_change(broker, offset),
+                    Some((_, false))
+                ),
+            }
+        };
+        match history.state(broker) {
+            // Without ELR the last leader stays in the ISR.
+            _ if self.partition.isr.contains(&broker) => LastSync::default(),
+            None | Some(IsrMembership::InSync) => LastSync::default(),
+            Some(IsrMembership::Left { offset, epoch_count }) => {
+                let epoch = history.leader_epoch - (history.epoch_count - epoch_count);
+                LastSync { epoch: Some(epoch), ..left(offset) }
+            }
+            Some(IsrMembership::LeftAtOrBefore(offset)) => left(offset),
+            Some(IsrMembership::Unknown) => {
+                LastSync { ms_before_outage: outage_ms, ..LastSync::default() }
+            }
+            Some(IsrMembership::Never) => {
+                LastSync { ms_before_outage: i64::MAX, ..LastSync::default() }
+            }
+        }
+    }
+
+    /// The offset of the record that took the leader away.
+    pub(crate) fn leader_lost_at(&self) -> Option<Offset> {
+        self.own.leader_loss
+    }
+
+    /// Whether the process that this broker had when the partition lost its leader was seen to end on a running host.
+    pub(crate) fn has_host_survived(&self, broker: BrokerId) -> bool {
+        let Some(lost_at) = self.leader_lost_at() else { return false };
+        // The epoch of a broker is the first offset of its registration, which can itself take the leadership away.
+        let earlier = (broker, BrokerEpoch::MIN)..(broker, lost_at);
+        let has_led = |process: &&(BrokerId, BrokerEpoch)| {
+            self.cluster.processes.get(process).is_none_or(|offset| *offset < lost_at)
+        };
+        let ended_process = self.cluster.ended_processes.range(earlier.clone()).rfind(has_led);
+        let last_process =
+            self.cluster.processes.range(earlier).map(|(process, _)| process).rfind(has_led);
+        ended_process.is_some() && ended_process >= last_process
+    }
+
+    /// Whether the history shows the elections of all later leader epochs, and none of them was unclean.
+    pub(crate) fn is_clean_after(&self, epoch: Epoch) -> bool {
+        epoch >= self.own.leader_epoch - self.own.epoch_count + self.own.unclean_epoch_count
+    }
+
+    /// The last leader that Kafka would elect if no change of `min.insync.replicas` had erased it.
+    pub(crate) fn last_leader(&self) -> Option<BrokerId> {
+        self.own.last_known_leader.filter(|_| self.own.is_elr_empty).map(BrokerId)
+    }
+
+    /// When this broker first ran after the last change of the partition's ISR or ELR. `None` unless the history includes
+    /// the record at `known_offset`.
+    pub(crate) fn first_electable_at(
+        &self,
+        broker: BrokerId,
+        known_offset: Offset,
+    ) -> Option<Millis> {
+        let change = self.last_isr_change()?;
+        let unfencing = self
+            .cluster
+            .next_fence_change(broker, change.offset)
+            .filter(|(_, is_unfenced)| *is_unfenced);
+        (known_offset < self.cluster.end_offset).then(|| unfencing.map_or(change, |it| it.0).time)
+    }
+
+    /// The last change of the replicas that can lead without an unclean election.
+    fn last_isr_change(&self) -> Option<Stamp> {
+        let offset = self.own.last_isr_change?;
+        Some(Stamp { offset, time: self.cluster.time_at(offset).time })
+    }
+}
+
 impl PartitionHistory {
     fn state(&self, broker: BrokerId) -> Option<IsrMembership> {
-        self.replicas.iter().find(|(replica, _)| *replica == broker).map(|(_, state)| *state)
+        self.replicas.iter().find(|(replica, _)| *replica == broker.0).map(|(_, state)| *state)
     }
 
     fn add_change(&mut self, change: &PartitionChangeRecord, offset: Offset) {
         let epoch_count = self.epoch_count;
         for (replica, state) in &mut self.replicas {
-            let is_listed = |list: &Option<Vec<BrokerId>>| Some(list.as_ref()?.contains(replica));
+            let is_listed =
+                |list: &Option<Vec<BrokerId>>| Some(list.as_ref()?.contains(&BrokerId(*replica)));
             *state = match (*state, is_listed(&change.isr)) {
                 (_, Some(true)) => IsrMembership::InSync,
                 (IsrMembership::InSync, Some(false)) => IsrMembership::Left { offset, epoch_count },
@@ -356,7 +381,7 @@ impl PartitionHistory {
             };
         }
         if let Some(last_known_elr) = &change.last_known_elr {
-            self.last_known_leader = last_known_elr.first().copied();
+            self.last_known_leader = last_known_elr.first().map(|id| id.0);
         }
         if let Some(elr) = &change.eligible_leader_replicas {
             self.is_elr_empty = elr.is_empty();

@@ -3,10 +3,12 @@
 //! Only one leader writes the records of a leader epoch, and a follower truncates its log before it copies from a new
 //! leader. So two logs that have a record with the same epoch and offset are equal up to that record.
 
+use serde::{Deserialize, Serialize};
+
 use crate::ids::Epoch;
 
 /// The offsets and epochs of a replica's log.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReplicaLog {
     /// All records before this offset are deleted.
     pub(crate) start_offset: i64,
@@ -20,12 +22,12 @@ pub(crate) struct ReplicaLog {
     /// The last leader epoch in the log. An epoch without records is forgotten at a restart, so a higher epoch does not
     /// show that a log has all acknowledged records.
     pub(crate) last_epoch: Option<Epoch>,
-    /// The earlier epochs that the broker was asked for, each once. There is about one, for which a map would take ten times the memory.
+    /// The earlier epochs that the broker was asked for, each once.
     pub(crate) earlier_epochs: Box<[(Epoch, EarlierEpoch)]>,
 }
 
 /// What a log has of an epoch before its last one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct EarlierEpoch {
     /// `None` if the log has no record of this epoch.
     pub(crate) end_offset: Option<i64>,

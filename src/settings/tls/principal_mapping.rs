@@ -202,8 +202,9 @@ fn parse_replacement(text: &str, pattern: &Regex) -> Result<Vec<ReplacementPart>
             '$' => {
                 let digits = chars.as_str();
                 let first_digit = digits.chars().next().and_then(|ch| ch.to_digit(10));
-                let mut number = first_digit
-                    .ok_or_else(|| replacement_error("a $ that is not a group needs a backslash"))?;
+                let mut number = first_digit.ok_or_else(|| {
+                    replacement_error("a $ that is not a group needs a backslash")
+                })?;
                 if number as usize > groups {
                     if groups == 0 {
                         return Err(replacement_error("the pattern has no group"));
