@@ -28,16 +28,14 @@ const TABLES: &[(&str, &str, &[&str])] = &[
         "idle.rss", "scale.1m.took", "scale.1m.rss", "scale.1m.disk", "scale.1m.restart",
     ]),
     (BENCHMARKS, "streams", &[
-        "stream.config.100.cpu", "stream.config.500.cpu", "stream.acl.100.cpu", "stream.acl.500.cpu", "stream.isr.100.cpu",
-        "stream.isr.500.cpu", "stream.config.500.seen", "stream.config.500.missed",
+        "stream.config.500.cpu", "stream.acl.500.cpu", "stream.isr.500.cpu", "stream.config.500.seen", "stream.config.500.missed",
     ]),
     (BENCHMARKS, "downloads", &[
-        "catch_up.snapshot.big", "catch_up.snapshot.far", "catch_up.log.big", "catch_up.log.far", "catch_up.snapshot.rss", "catch_up.log.rss",
+        "catch_up.snapshot.big", "catch_up.snapshot.far", "catch_up.log.big", "catch_up.snapshot.rss",
     ]),
     (BENCHMARKS, "fleet", &[
-        "fleet.2m.rss", "fleet.2m.failover", "fleet.2m.voter", "fleet.2m.broker", "fleet.2m.rack", "fleet.2m.fenced", "fleet.2m.elections",
-        "fleet.10m.rss", "fleet.10m.failover", "fleet.10m.voter", "fleet.10m.broker", "fleet.10m.rack", "fleet.10m.status",
-        "fleet.10m.rack.status", "fleet.10m.fenced", "fleet.10m.elections",
+        "fleet.2m.rss", "fleet.2m.failover", "fleet.2m.voter", "fleet.2m.broker", "fleet.2m.rack",
+        "fleet.10m.rss", "fleet.10m.failover", "fleet.10m.rack", "fleet.10m.fenced",
     ]),
     (BENCHMARKS, "reads", &[
         "deltas.large.all", "past.one", "past.several.rss", "metadata.8.create", "reads.write.max", "backup.share",

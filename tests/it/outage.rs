@@ -62,7 +62,8 @@ async fn best_log_is_elected_after_a_power_loss() {
     let topics = std::env::var("YAKT_OUTAGE_TOPICS").map_or(2, |text| text.parse().unwrap());
     let env = environment();
     let mut outage = Outage::begin(&env, topics, "").await.unwrap();
-    let time = outage.recover_by_comparison().await.unwrap();
+    let time = outage.recover().await.unwrap();
+    assert_eq!(outage.best_log_share().await.unwrap(), 1.0);
     println!("{} partitions in {time:?}", topics * PARTITIONS_PER_TOPIC);
 }
 
@@ -71,7 +72,8 @@ async fn logs_are_compared_in_smaller_requests_under_a_quota() {
     let env = environment();
     let mut outage = Outage::begin(&env, 1, "").await.unwrap();
     outage.brokers[1].fetched_partitions_max.store(60, Ordering::Relaxed);
-    outage.recover_by_comparison().await.unwrap();
+    outage.recover().await.unwrap();
+    assert_eq!(outage.best_log_share().await.unwrap(), 1.0);
 }
 
 #[tokio::test]

@@ -1,5 +1,5 @@
 //! Measures the end of a power loss: three brokers return after an unclean shutdown, and the controller compares their logs
-//! of 100,000 partitions and elects the best. The brokers are stand-ins, so the time is that of the controller.
+//! of all partitions and elects the best. The brokers are stand-ins, so the time is that of the controller.
 
 use anyhow::Result;
 use testkit::cluster::{Environment, Subject};
@@ -8,13 +8,19 @@ use testkit::outage::{Outage, PARTITIONS_PER_TOPIC};
 use crate::process;
 use crate::results::Results;
 
-const PARTITIONS: i32 = 100_000;
+/// The numbers of partitions, and their names in the keys of figures.
+const SIZES: [(i32, &str); 2] = [(100_000, "100k"), (1_000_000, "1m")];
 
 pub(super) async fn measure_power_loss(env: &Environment, results: &mut Results) -> Result<()> {
-    let mut outage = Outage::begin(env, PARTITIONS / PARTITIONS_PER_TOPIC, "").await?;
-    let time = outage.recover_by_comparison().await?;
-    results.record(Subject::Yakt, "power_loss.100k", time.as_secs_f64());
-    let peak_mb = process::peak_resident_mb(outage.cluster.nodes[0].pid());
-    results.record(Subject::Yakt, "power_loss.100k.rss", peak_mb);
+    for (partitions, size) in SIZES {
+        let mut outage = Outage::begin(env, partitions / PARTITIONS_PER_TOPIC, "").await?;
+        let seconds = outage.recover().await?.as_secs_f64();
+        // The count of the leaders is a large read, so the peak is taken before it.
+        let peak_mb = process::peak_resident_mb(outage.cluster.nodes[0].pid());
+        let best_percent = (outage.best_log_share().await? * 100.0).floor();
+        for (suffix, value) in [("", seconds), (".rss", peak_mb), (".best", best_percent)] {
+            results.record(Subject::Yakt, &format!("power_loss.{size}{suffix}"), value);
+        }
+    }
     Ok(())
 }

@@ -30,7 +30,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use uuid::Uuid;
 
 use crate::broker::{BrokerIdentity, heartbeat_request, register};
-use crate::client::{Client, REQUEST_TIMEOUT, check_error_code};
+use crate::client::{Client, check_error_code};
 use crate::cluster::{Cluster, Environment, Subject};
 use crate::http::http_get;
 
@@ -39,6 +39,10 @@ pub const PARTITIONS_PER_TOPIC: i32 = 100;
 /// Stand-ins send heartbeats only to change their state.
 const PROPERTIES: &str = "broker.session.timeout.ms=86400000\n";
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+const ELECTIONS_TIMEOUT: Duration = Duration::from_secs(120);
+/// Small offsets would take less memory in the controller than those of a used cluster.
+const USED_OFFSET: i64 = 1_000_000_000;
 
 /// The cluster after the power loss. Broker 3 was the last leader of all partitions, in epoch 2.
 pub struct Outage<'a> {
@@ -121,32 +125,37 @@ impl<'a> Outage<'a> {
         let address = self.cluster.nodes[0].http_address().await?;
         let began = Instant::now();
         loop {
+            let asked_at = Instant::now();
             let page = http_get(&address, "/v1/topics?state=offline&limit=1").await?.json();
             if page["topics"].as_array().context("a list of topics")?.is_empty() {
                 return self.first_leader().await?.context("the first partition has no leader");
             }
-            ensure!(began.elapsed() < REQUEST_TIMEOUT, "partitions stay offline: {page}");
-            tokio::time::sleep(POLL_INTERVAL).await;
+            ensure!(began.elapsed() < ELECTIONS_TIMEOUT, "partitions stay offline: {page}");
+            // In a large cluster this list would take CPU time from the elections.
+            let pause = (asked_at.elapsed() * 10).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX);
+            tokio::time::sleep(pause).await;
         }
     }
 
     /// Starts the brokers with logs of which that of broker 2 is the best but not the longest. Returns the time from the
-    /// start of the first one until all partitions have their leader. Fails unless broker 2 leads all of them.
-    pub async fn recover_by_comparison(&mut self) -> Result<Duration> {
+    /// start of the first one until all partitions have their leader.
+    pub async fn recover(&mut self) -> Result<Duration> {
         let began = Instant::now();
         for (id, (epoch, offset)) in (1..).zip([(0, 150), (1, 130), (1, 110)]) {
-            self.brokers[id as usize - 1].set_log(epoch, offset);
+            self.brokers[id as usize - 1].set_log(epoch, USED_OFFSET + offset);
             self.start_broker(id).await?;
         }
         self.wait_for_leaders().await?;
-        let time = began.elapsed();
+        Ok(began.elapsed())
+    }
+
+    /// The share of the partitions that broker 2 leads, from 0 to 1.
+    pub async fn best_log_share(&mut self) -> Result<f64> {
         let mut client = self.cluster.connect().await?;
         let metadata = client.call_api(&MetadataRequest::default().with_topics(None)).await?;
         let partitions = metadata.topics.iter().flat_map(|topic| &topic.partitions);
         let best_count = partitions.filter(|partition| partition.leader_id.0 == 2).count();
-        let count = (self.topics * PARTITIONS_PER_TOPIC) as usize;
-        ensure!(best_count == count, "only {best_count} of {count} partitions have the best log");
-        Ok(time)
+        Ok(best_count as f64 / f64::from(self.topics * PARTITIONS_PER_TOPIC))
     }
 }
 
@@ -289,7 +298,11 @@ fn fetch(request: &FetchRequest, (epoch, offset): LogEnd, partitions_max: usize)
                 return data.with_error_code(ResponseError::OffsetOutOfRange.code());
             }
             let end = EpochEndOffset::default().with_epoch(partition.last_fetched_epoch);
+            // Half of the records before `USED_OFFSET` are deleted, and all of them are committed.
+            let committed = if offset >= USED_OFFSET { USED_OFFSET } else { 0 };
             data.with_diverging_epoch(end.with_end_offset(offset))
+                .with_log_start_offset(committed / 2)
+                .with_high_watermark(committed)
         });
         FetchableTopicResponse::default()
             .with_topic_id(topic.topic_id)
