@@ -147,12 +147,20 @@ fn sizing_table(results: &Results) -> String {
         vec![
             format_number(partitions as f64, 0),
             format!("{} MB", format_number(resident_mb(results, size), 0)),
+            // This is about twice the peak of the stage power-loss.
+            format!("{} GB", (partitions as f64 / 1e6).ceil()),
             format!("{} MB", format_number(value(size, "disk").ceil(), 0)),
             format!("{} s", format_number((value(size, "restart") * 10.0).ceil() / 10.0, 1)),
         ]
     });
     report::markdown_table(
-        &["partitions", "memory", "data on disk", "restart until the first write"],
+        &[
+            "partitions",
+            "memory at rest",
+            "memory limit",
+            "data on disk",
+            "restart until the first write",
+        ],
         rows,
     )
 }

@@ -79,7 +79,7 @@ resources:
     cpu: 250m
     memory: 256Mi
   limits:
-    # This is enough for 400,000 partitions, also after a power loss. For more, see "Sizing" in docs/install.md.
+    # This is enough for a million partitions, also after a power loss. For more, see "Sizing" in docs/install.md.
     memory: 1Gi
 
 # With ScheduleAnyway, pods share a zone or a node if no other is available. With DoNotSchedule they wait.
