@@ -100,7 +100,7 @@ impl Controller {
         self.directory.join("controller.properties")
     }
 
-    /// Returns an error with the end of the log if the process has exited by itself.
+    /// Returns an error with the end of the log if the process has exited unexpectedly.
     pub fn ensure_alive(&mut self) -> Result<()> {
         let result = self.process.as_mut().map_or(Ok(()), Process::ensure_alive);
         result.with_context(|| format!("controller {}", self.id))

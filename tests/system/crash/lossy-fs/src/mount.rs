@@ -126,7 +126,7 @@ fn done(result: Result<(), Trouble>, reply: ReplyEmpty) {
     }
 }
 
-/// Names that are not text are nobody's here.
+/// YAKt creates only file names in UTF-8, so any other name becomes `?`.
 fn text(name: &OsStr) -> &str {
     name.to_str().unwrap_or("?")
 }
