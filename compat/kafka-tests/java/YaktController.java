@@ -80,7 +80,7 @@ public final class YaktController {
         command.environment().keySet().removeIf(name -> name.startsWith("KAFKA_") || name.startsWith("YAKT"));
         String jaas = System.getProperty("java.security.auth.login.config");
         if (jaas != null) command.environment().put("KAFKA_OPTS", "-Djava.security.auth.login.config=" + jaas);
-        process = command.start();
+        process = spawn(command);
         for (long end = System.nanoTime() + 30_000_000_000L; !listens(httpPort) || !listens(port()); Thread.sleep(10)) {
             if (!process.isAlive() || System.nanoTime() > end) {
                 RUNNING.remove(server);
@@ -93,6 +93,14 @@ public final class YaktController {
         org.slf4j.LoggerFactory.getLogger(ControllerServer.class);
         ControllerObjects.install(this, !config.getProperty("authorizer.class.name", "").isEmpty());
         server.socketServerFirstBoundPortFuture().complete(port());
+    }
+
+    /**
+     * Starts one process at a time. Until a new process has executed its program, it holds copies of all sockets of this JVM.
+     * Another controller that started meanwhile would find its port in use.
+     */
+    private static synchronized Process spawn(ProcessBuilder command) throws IOException {
+        return command.start();
     }
 
     /** The harness has bound the ports already, or asks for port 0: get each socket, close it, and give YAKt its number. */
