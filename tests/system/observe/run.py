@@ -17,6 +17,7 @@ from harness.progress import note, until
 from harness.secured_cluster import AUTHORIZER, PLAIN, SCRAM
 from harness.stock import (
     JAVA,
+    NEWEST,
     Server,
     StockCluster,
     directory_id,
@@ -322,7 +323,8 @@ def run_secured() -> None:
 
 
 def run_release(release: str) -> None:
-    with ObservedCluster(f"kafka-{release}", 1, older_version(release)) as cluster:
+    version = None if release == NEWEST else older_version(release)
+    with ObservedCluster(f"kafka-{release}", 1, version) as cluster:
         if release == "3.9":
             cluster.use_static_voters()
         cluster.begin()
@@ -339,6 +341,8 @@ if __name__ == "__main__":
             run_plain()
         elif scenario == "secured":
             run_secured()
-        else:
+        elif scenario in [*RELEASES, NEWEST]:
             run_release(scenario)
+        else:
+            sys.exit(f"observe: the release must be one of {', '.join([*RELEASES, NEWEST])}")
     print("observe: passed")
