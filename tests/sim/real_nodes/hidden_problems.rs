@@ -101,8 +101,11 @@ fn noticeably_down_since(cluster: &Cluster, host: Host, leader: Host) -> Option<
     let link = world::with(|it| it.network.link(host, leader));
     let is_prompt =
         link.is_cut || link == LinkCondition { delay: link.delay, ..LinkCondition::default() };
+    // The kernel of a host goes on retransmitting the requests of a process that has ended.
+    let last_request_at = world::with(|it| it.network.data_received_at[host.0][leader.0]);
     let since = (faults.host_changed_at[host.0].max(faults.host_changed_at[leader.0]))
-        .max(faults.link_changed_at[host.0][leader.0]);
+        .max(faults.link_changed_at[host.0][leader.0])
+        .max(last_request_at);
     let has_noticed = is_prompt
         && !faults.has(leader, |_| true)
         && world::elapsed() > since + link.delay + NOTICE_TIME;

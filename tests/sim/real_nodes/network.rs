@@ -37,6 +37,8 @@ pub(super) struct Network {
     pub(super) traffic_hash: u64,
     /// Which host has tried to connect to which.
     pub(super) called_hosts: BTreeSet<(Host, Host)>,
+    /// When a host has last received data, by sender and receiver.
+    pub(super) data_received_at: [[Duration; Host::COUNT]; Host::COUNT],
     /// Until when each thin link transmits the packets in its queue.
     busy_until: BTreeMap<(Host, Host), Instant>,
     /// By time, and then in the order in which they were scheduled.

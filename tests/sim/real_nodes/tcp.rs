@@ -394,6 +394,7 @@ impl World {
             return self.send_control(id.peer(), (to, from), Event::Reset { to: id.peer() });
         };
         socket.heard_at = Instant::now();
+        let has_new_data = sequence == socket.next_incoming_sequence && !bytes.is_empty();
         if sequence == socket.next_incoming_sequence {
             socket.next_incoming_sequence += 1;
             socket.has_received_fin = bytes.is_empty();
@@ -402,6 +403,9 @@ impl World {
             wake(&mut socket.reader);
         }
         let next_sequence = socket.next_incoming_sequence;
+        if has_new_data {
+            self.network.data_received_at[from.0][to.0] = self.started_at.elapsed();
+        }
         let acknowledgement = Event::Acknowledgement { to: id.peer(), next_sequence };
         self.send_control(id.peer(), (to, from), acknowledgement);
     }
