@@ -332,8 +332,13 @@ impl MembershipChanges {
     }
 
     async fn change_members(&self, change: ChangeMembers<u64, Member>, retain: bool) -> Result<()> {
-        self.raft.change_membership(change, retain).await.context("the membership")?;
-        Ok(())
+        match self.raft.change_membership(change, retain).await {
+            Ok(_) => Ok(()),
+            Err(error) if error.forward_to_leader().is_some() => {
+                anyhow::bail!("this node is not the leader")
+            }
+            Err(error) => Err(error).context("the membership"),
+        }
     }
 }
 
