@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::client::detect_returned_controller::leader_at;
 use crate::feed::PublishedState;
 use crate::metrics::Metrics;
+use crate::quorum::addresses_before_recovery;
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::settings::listeners::join;
@@ -27,8 +28,13 @@ pub(super) async fn watch_old_controllers(
     state_receiver: watch::Receiver<Arc<PublishedState>>,
     metrics: Arc<Metrics>,
 ) {
-    // After a recovery, these are the addresses of lost hosts, which may have new owners.
-    if !settings.left_behind.is_empty() && security.sends_secret() {
+    let is_recovered = !settings.left_behind.is_empty();
+    let addresses = if is_recovered {
+        addresses_before_recovery(&settings, &security)
+    } else {
+        &settings.earlier_controllers
+    };
+    if addresses.is_empty() {
         return;
     }
     let mut last_log_time: Option<Instant> = None;
@@ -36,7 +42,7 @@ pub(super) async fn watch_old_controllers(
         let epoch = state_receiver.borrow().quorum.epoch;
         let security = &security;
         let settings = &*settings;
-        let probes = settings.earlier_controllers.iter().map(|server| async move {
+        let probes = addresses.iter().map(|server| async move {
             // A controller that cannot be reached, or does not answer such requests, is not the leader.
             let leader = leader_at(security, settings, server, epoch).await.ok()??;
             Some((server, leader))
@@ -52,10 +58,10 @@ pub(super) async fn watch_old_controllers(
                     .is_none_or(|last_log_time| last_log_time.elapsed() >= LOG_REPEAT_INTERVAL) =>
             {
                 last_log_time = Some(Instant::now());
-                let remedy = if settings.left_behind.is_empty() {
-                    "Stop the old controllers at once"
-                } else {
+                let remedy = if is_recovered {
                     "If this quorum has your topics and your brokers, stop the old controllers at once"
+                } else {
+                    "Stop the old controllers at once"
                 };
                 tracing::error!(
                     "split control plane: old Kafka controller {} at {} is active again in epoch {old_epoch}, but \

@@ -17,6 +17,7 @@ use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::Member;
 use crate::quorum::peers::configured_addresses::local_member;
 use crate::quorum::peers::connect::contact_after;
+use crate::quorum::peers::former_addresses::addresses_before_recovery;
 use crate::quorum::peers::hello::{RESPONSE_TIMEOUT, identify_peer};
 use crate::quorum::peers::peer_connection::PeerConnection;
 use crate::quorum::peers::peer_identities::PeerIdentities;
@@ -144,9 +145,9 @@ pub(super) fn compare_logs(
 ) -> impl Future<Output = ServerSurvey> + Send + use<> {
     let mut servers = configured_servers(settings);
     // Only a recovery excludes directories. After a migration, the earlier controllers are Apache's.
-    if !settings.left_behind.is_empty() && !identities.connection_security().sends_secret() {
-        let addresses = settings.earlier_controllers.iter();
-        servers.extend(addresses.map(|(host, port)| Member::from_address(host, *port)));
+    if !settings.left_behind.is_empty() {
+        let addresses = addresses_before_recovery(settings, identities.connection_security());
+        servers.extend(addresses.iter().map(|(host, port)| Member::from_address(host, *port)));
     }
     let (identities, log) = (identities.clone(), log.clone());
     let answers = connect_to_servers(&identities, servers, skipped).map(move |(_, server)| {

@@ -24,6 +24,7 @@ use crate::environment::spawn_blocking;
 use crate::files::{read_small_text, write_durably};
 use crate::locks::lock;
 use crate::quorum::openraft_types::{Member, Membership, raft_node_id};
+use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::settings::listeners::{join, parse_servers};
 
@@ -133,6 +134,20 @@ impl FormerAddresses {
     }
 }
 
+/// The addresses at which this node looks for the controllers that its recovery has replaced.
+pub(crate) fn addresses_before_recovery<'a>(
+    settings: &'a Settings,
+    security: &ConnectionSecurity,
+) -> &'a [Address] {
+    let (addresses, voters) = (&settings.earlier_controllers, &settings.controller_quorum_voters);
+    // A recovery also stores the voters of the file. If the file has none of them any more, the
+    // disk may be a clone, and the original cluster may run at these addresses.
+    let may_be_clone = !voters.is_empty()
+        && voters.iter().all(|(_, host, port)| !addresses.contains(&(host.clone(), *port)));
+    // The addresses of lost hosts may have new owners, which must not get a password.
+    if may_be_clone || security.sends_secret() { &[] } else { addresses }
+}
+
 /// The address to which other controllers connect.
 fn address(member: &Member) -> Option<Address> {
     member.endpoints.first().map(|it| (it.host.clone(), it.port))
@@ -167,14 +182,18 @@ mod tests {
     use super::*;
     use crate::ids::BrokerId;
 
-    /// Node 1, whose file has the voters from 1 on at these hosts.
     fn node_with_file(hosts: &[&str]) -> FormerAddresses {
+        FormerAddresses::load(&settings_with_voters(hosts))
+    }
+
+    /// Those of node 1, whose file has the voters from 1 on at these hosts.
+    fn settings_with_voters(hosts: &[&str]) -> Settings {
         let voter = |(id, host): (i32, &&str)| (BrokerId(id), (*host).to_owned(), 9093);
-        FormerAddresses::load(&Settings {
+        Settings {
             node_id: BrokerId(1),
             controller_quorum_voters: (1..).zip(hosts).map(voter).collect(),
             ..Settings::default()
-        })
+        }
     }
 
     fn membership(hosts: &[&str]) -> Membership {
@@ -206,6 +225,23 @@ mod tests {
             (&["x", "y"], "y none"),
         ] {
             assert_eq!(called_hosts(&node_with_file(file), &["a", "b", "c"]), expected, "{file:?}");
+        }
+    }
+
+    #[test]
+    fn addresses_before_a_recovery_are_called_unless_the_file_has_only_other_voters() {
+        for (file, called_count) in [
+            (&["a", "b", "c"][..], 3),
+            (&["a"], 3),
+            (&["x", "y", "c"], 3),
+            (&[], 3),
+            (&["x", "y", "z"], 0),
+            (&["x"], 0),
+        ] {
+            let earlier_controllers = ["a", "b", "c"].map(|host| (host.to_owned(), 9093)).to_vec();
+            let settings = Settings { earlier_controllers, ..settings_with_voters(file) };
+            let addresses = addresses_before_recovery(&settings, &ConnectionSecurity::none());
+            assert_eq!(addresses.len(), called_count, "{file:?}");
         }
     }
 

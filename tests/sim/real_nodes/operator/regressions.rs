@@ -121,3 +121,10 @@ fn disks_are_replaced_in_turn_with_the_format_command_of_the_installation() {
 fn clones_leave_the_original_alone() {
     assert_passes(&plan(Style::Static, Step::of(CloneQuorum)));
 }
+
+#[test]
+#[ignore = "it is a long simulation"]
+fn clones_of_a_recovered_quorum_leave_the_original_alone() {
+    let steps = vec![Step::of(Recover), Step { target: 2, ..slow(Step::of(CloneQuorum)) }];
+    assert_passes(&Plan { steps, ..plan(Style::Static, Step::of(Recover)) });
+}
