@@ -78,7 +78,7 @@ pub(crate) enum Stage {
     Locked,
     /// A broker that leads a hundred thousand partitions stops sending heartbeats
     Fencing,
-    /// The logs of a hundred thousand offline partitions are compared after a power loss
+    /// The logs of up to a million offline partitions are compared after a power loss
     PowerLoss,
     /// Connections that announce more than they send, and many idle and hostile ones
     Hostile,
@@ -146,7 +146,9 @@ impl Stage {
     /// How often the stage starts its controllers.
     fn run_count(self, subject: Subject, workload: &Workload) -> u32 {
         match (self, subject) {
-            (Self::Start, _) | (Self::BrokerCrash, Subject::Yakt) => workload.run_count,
+            (Self::Start, _) | (Self::BrokerCrash | Self::PowerLoss, Subject::Yakt) => {
+                workload.run_count
+            }
             // These repeat their measurements themselves.
             (Self::Load | Self::Three | Self::Scale, _) => 1,
             (_, Subject::Yakt) => workload.minor_run_count,

@@ -37,6 +37,7 @@ const TABLES: &[(&str, &str, &[&str])] = &[
         "fleet.2m.rss", "fleet.2m.failover", "fleet.2m.voter", "fleet.2m.broker", "fleet.2m.rack",
         "fleet.10m.rss", "fleet.10m.failover", "fleet.10m.rack", "fleet.10m.fenced",
     ]),
+    (BENCHMARKS, "power loss", &["power_loss.1m.rss", "power_loss.1m", "power_loss.1m.best"]),
     (BENCHMARKS, "reads", &[
         "deltas.large.all", "past.one", "past.several.rss", "metadata.8.create", "reads.write.max", "backup.share",
     ]),
@@ -121,12 +122,14 @@ pub(crate) fn write_pages(results: &Results) -> Result<()> {
 
 fn generated_passages(results: &Results) -> Vec<Passage> {
     let million_mb = resident_mb(results, "1m");
+    let power_loss_mb = results.median(Subject::Yakt, "power_loss.1m.rss").ceil();
     let heartbeat_percent = results.median(Subject::Yakt, "beats.1k.cpu").ceil();
     let mut passages = vec![
         Passage::from_text_block(RESULTS, "results", &report::format_results(results)),
         Passage::from_text_block(BENCHMARKS, "host", &results.machine.description),
         Passage::from_text_block(INSTALL, "sizing", &sizing_table(results)),
         Passage::value(README, "holds a million partitions in ", million_mb, " MB"),
+        Passage::value(README, "all brokers they take [", power_loss_mb, " MB"),
         Passage::value(INSTALL, "1,000 idle brokers take ", heartbeat_percent, " %"),
     ];
     for (page, name, keys) in TABLES {
