@@ -37,7 +37,7 @@ const TABLES: &[(&str, &str, &[&str])] = &[
         "fleet.2m.rss", "fleet.2m.failover", "fleet.2m.voter", "fleet.2m.broker", "fleet.2m.rack",
         "fleet.10m.rss", "fleet.10m.failover", "fleet.10m.rack", "fleet.10m.fenced",
     ]),
-    (BENCHMARKS, "power loss", &["power_loss.1m.rss", "power_loss.1m", "power_loss.1m.best"]),
+    (BENCHMARKS, "power loss", &["power_loss.1m", "power_loss.1m.rss", "power_loss.1m.best"]),
     (BENCHMARKS, "reads", &[
         "deltas.large.all", "past.one", "past.several.rss", "metadata.8.create", "reads.write.max", "backup.share",
     ]),
@@ -129,7 +129,7 @@ fn generated_passages(results: &Results) -> Vec<Passage> {
         Passage::from_text_block(BENCHMARKS, "host", &results.machine.description),
         Passage::from_text_block(INSTALL, "sizing", &sizing_table(results)),
         Passage::value(README, "holds a million partitions in ", million_mb, " MB"),
-        Passage::value(README, "all brokers they take [", power_loss_mb, " MB"),
+        Passage::value(README, "all brokers they take about [", power_loss_mb, " MB"),
         Passage::value(INSTALL, "1,000 idle brokers take ", heartbeat_percent, " %"),
     ];
     for (page, name, keys) in TABLES {
