@@ -37,7 +37,7 @@ const TABLES: &[(&str, &str, &[&str])] = &[
         "fleet.2m.rss", "fleet.2m.failover", "fleet.2m.voter", "fleet.2m.broker", "fleet.2m.rack",
         "fleet.10m.rss", "fleet.10m.failover", "fleet.10m.rack", "fleet.10m.fenced",
     ]),
-    (BENCHMARKS, "power loss", &["power_loss.1m", "power_loss.1m.rss", "power_loss.1m.best"]),
+    (BENCHMARKS, "outage", &["power_loss.1m", "power_loss.1m.rss", "power_loss.1m.best"]),
     (BENCHMARKS, "reads", &[
         "deltas.large.all", "past.one", "past.several.rss", "metadata.8.create", "reads.write.max", "backup.share",
     ]),
