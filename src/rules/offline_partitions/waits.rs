@@ -50,8 +50,11 @@ impl Candidates<'_> {
             let return_left = if is_recent || replica.is_complete { recovery_left } else { 0 };
             let is_choice = replica.broker == choice.broker;
             let time_left = if !replica.is_answer_expected {
-                let may_bring_log = replica.can_return && replica.log.is_none();
-                if may_bring_log { return_left.max(confirmation_left) } else { 0 }
+                // A replica can have answered before its broker went down. Unless it is Kafka's
+                // choice, that ends the wait only if the choice has all its records.
+                let adds_nothing = replica.log.is_some() && (is_choice || choice.contains(replica));
+                let may_bring_records = replica.can_return && !adds_nothing;
+                if may_bring_records { return_left.max(confirmation_left) } else { 0 }
             } else if !is_choice {
                 // A replica that has returned within its limit gets the time for its answer.
                 query_left.min(comparison_left.max(return_left))

@@ -191,3 +191,24 @@ fn plan_names_the_last_leader_if_all_directories_have_new_ids() {
         assert_needs_name(&mut outage, 3);
     });
 }
+
+#[test]
+fn replica_that_has_answered_and_is_moved_during_the_wait_is_still_awaited() {
+    for (moved_log, early_leader, leader) in [(FULL, None, 2), (SHORT, Some(3), 3)] {
+        with_outage(|mut outage| {
+            outage.start(3, SHORT);
+            outage.start(2, moved_log);
+            assert_eq!(outage.leader(), None, "broker 1 is awaited");
+            outage.fence(2);
+            outage.start(1, SHORT);
+            assert_eq!(outage.leader(), None, "broker 2 is awaited");
+
+            let new_directory = directory_id(12);
+            outage.register(2, new_directory, true);
+            outage.assign_directory(2, new_directory);
+            assert_eq!(outage.view().leader().map(|id| id.0), early_leader);
+            outage.unfence(2);
+            assert_eq!(outage.leader(), Some(leader));
+        });
+    }
+}
