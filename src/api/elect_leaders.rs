@@ -16,6 +16,7 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicN
 use crate::api::{AnyResponse, WriteRequest, message};
 use crate::ids::PartitionIndex;
 use crate::image::PartitionView;
+use crate::image::partition::NO_LEADER_CHANGE;
 use crate::records::{PartitionChangeRecord, Record};
 use crate::refusal::{self, Refusal};
 use crate::rules::leader_eligibility::LeaderEligibility;
@@ -174,7 +175,11 @@ impl RequestedElections<'_> {
                 "Eligible topic partition leaders are not available.",
             ),
         };
-        record.ok_or_else(|| Refusal::new(code, text))
+        // A deferred election changes only the last known ELR. The next periodic check stores that.
+        let is_deferred = |it: &PartitionChangeRecord| {
+            it.leader == NO_LEADER_CHANGE && it.last_known_elr.is_some()
+        };
+        record.filter(|it| !is_deferred(it)).ok_or_else(|| Refusal::new(code, text))
     }
 
     /// Adds the record of an election; too many records fail the request.

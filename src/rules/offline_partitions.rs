@@ -30,6 +30,7 @@ pub(super) use self::candidates::{Candidates, replica_answers};
 use self::unclean_setting::UncleanSince;
 use self::waits::LimitedWait;
 use super::leader_eligibility::is_online;
+use super::partition_change::last_known_leader;
 use super::replica_logs::ReplicaLog;
 use super::{DecisionContext, ReadContext};
 use crate::ids::{BrokerId, Offset, Uuid, directory};
@@ -272,7 +273,7 @@ fn best_log<'c>(candidates: impl Iterator<Item = &'c Candidate<'c>>) -> Option<&
 pub(crate) fn awaited_brokers(ctx: &ReadContext<'_>, view: PartitionView<'_>) -> Vec<BrokerId> {
     let partition = view.to_owned();
     let is_down = |id: BrokerId| ctx.image.broker(id).is_none_or(|broker| !broker.is_active());
-    let is_eligible = |id: BrokerId| is_eligible(&partition, last_leader(&partition), id);
+    let is_eligible = |id: BrokerId| is_eligible(&partition, kafkas_last_leader(&partition), id);
     let mut eligible = partition.replicas.iter().filter(|id| is_eligible(**id)).peekable();
     let waits_as_kafka = eligible.peek().is_some()
         && eligible
@@ -319,7 +320,7 @@ pub(crate) fn is_directory_replaced(
 /// Whether Kafka may already have elected this replica, for which YAKt waits because its directory has changed.
 pub(super) fn is_deferred(partition: &Partition, broker: BrokerId, allows_unclean: bool) -> bool {
     is_marked(partition, broker)
-        && (allows_unclean || is_eligible(partition, last_leader(partition), broker))
+        && (allows_unclean || is_eligible(partition, kafkas_last_leader(partition), broker))
 }
 
 /// Whether Kafka elects this replica when it runs, also without unclean elections.
@@ -336,12 +337,17 @@ fn is_marked(partition: &Partition, broker: BrokerId) -> bool {
     partition.directory(broker) == Some(directory::REPLACED)
 }
 
-/// Without ELR the last leader stays in the ISR.
+/// The replica that has led last. Without ELR it stays in the ISR.
 fn last_leader(partition: &Partition) -> Option<BrokerId> {
     match (&partition.isr[..], &partition.last_known_elr[..]) {
-        ([leader], _) | ([], [leader]) => Some(*leader),
+        ([leader], _) | ([], [leader] | [leader, _]) => Some(*leader),
         _ => None,
     }
+}
+
+/// The last leader, or else the member of the ELR that Kafka would have elected since.
+fn kafkas_last_leader(partition: &Partition) -> Option<BrokerId> {
+    if partition.isr.is_empty() { last_known_leader(partition) } else { last_leader(partition) }
 }
 
 #[cfg(test)]

@@ -162,6 +162,7 @@ impl<'a> PartitionChange<'a> {
 
         let mut election_result = self.elect_leader(&elr, ctx, rules);
         let mut is_intact = false;
+        let mut deferred_leader = None;
         if let Some(choose_leader) = rules.choose_leader
             && self.needs_comparison(&election_result)
         {
@@ -169,6 +170,8 @@ impl<'a> PartitionChange<'a> {
             let chosen = choose_leader(&target, election_result.leader);
             is_intact = chosen.is_some_and(|chosen| chosen.is_intact);
             let leader = chosen.map(|chosen| chosen.broker);
+            let is_deferred = leader.is_none() && !election_result.is_unclean;
+            deferred_leader = election_result.leader.filter(|id| is_deferred && elr.contains(id));
             election_result = ElectionResult { leader, is_unclean: leader.is_some() };
         }
         let is_eligible = election_result.leader.is_some_and(|leader| elr.contains(&leader));
@@ -214,6 +217,9 @@ impl<'a> PartitionChange<'a> {
         }
         if ctx.elr {
             self.update_last_known_elr(&mut record);
+        }
+        if let Some(leader) = deferred_leader {
+            self.store_deferred_leader(&mut record, leader, ctx);
         }
         if self.recovering != current_partition.recovering {
             record.leader_recovery_state = i8::from(self.recovering);
@@ -267,13 +273,6 @@ impl<'a> PartitionChange<'a> {
             && !(self.partition.leader.is_some() && self.isr.contains(&replica))
     }
 
-    /// The last leader. It is unknown when another marked replica leaves the ELR, because Kafka may have elected that one.
-    fn last_known_elr(&self) -> &[BrokerId] {
-        let Partition { elr, last_known_elr, .. } = self.partition;
-        let leaving = self.unclean_shutdown.filter(|id| elr.contains(id) && self.is_marked(*id));
-        if leaving.is_some_and(|id| !last_known_elr.contains(&id)) { &[] } else { last_known_elr }
-    }
-
     /// Whether Kafka's result may be a leader that lacks records, or none although a comparison could give one.
     fn needs_comparison(&self, result: &ElectionResult) -> bool {
         let is_offline = self.partition.leader.is_none();
@@ -293,7 +292,6 @@ impl<'a> PartitionChange<'a> {
             directories: self.replicas.iter().map(|id| self.replica_directory(*id, ctx)).collect(),
             isr: isr.to_vec(),
             elr: if ctx.elr { elr.to_vec() } else { Vec::new() },
-            last_known_elr: self.last_known_elr().to_vec(),
             leader: None,
             recovering: self.recovering,
             ..self.partition.clone()
@@ -338,7 +336,7 @@ impl<'a> PartitionChange<'a> {
         if ctx.elr
             && self.isr.is_empty()
             && elr.is_empty()
-            && let [last_leader] = *self.last_known_elr()
+            && let Some(last_leader) = last_known_leader(self.partition)
             && self.is_replica_kept(last_leader)
             && (ctx.acceptable)(last_leader)
         {
@@ -362,11 +360,28 @@ impl<'a> PartitionChange<'a> {
             let leader = current_partition.leader.filter(|leader| self.is_replica_kept(*leader));
             record.last_known_elr = leader.map(|leader| vec![leader]);
         } else if record.leader >= 0 && !last_known_elr.is_empty()
-            || last_known_elr != self.last_known_elr()
             || last_known_elr.iter().any(|leader| !self.is_replica_kept(*leader))
         {
             record.last_known_elr = Some(Vec::new());
         }
+    }
+
+    /// Stores that Kafka would elect this member of the ELR now, while YAKt waits. See [`last_known_leader`].
+    fn store_deferred_leader(
+        &self,
+        record: &mut PartitionChangeRecord,
+        deferred_leader: BrokerId,
+        ctx: &ElectionContext<'_>,
+    ) {
+        // A leader that Kafka would have elected earlier stays as long as it runs.
+        let still_leads = |id: BrokerId| self.partition.elr.contains(&id) && (ctx.acceptable)(id);
+        if last_known_leader(self.partition).is_some_and(still_leads) {
+            return;
+        }
+        let stored = record.last_known_elr.as_ref().unwrap_or(&self.partition.last_known_elr);
+        let last_leader = stored.first().copied().filter(|id| *id != deferred_leader);
+        let target: Vec<BrokerId> = last_leader.into_iter().chain([deferred_leader]).collect();
+        record.last_known_elr = (target != self.partition.last_known_elr).then_some(target);
     }
 
     fn write_assignment(
@@ -422,6 +437,20 @@ impl<'a> PartitionChange<'a> {
 struct ElectionResult {
     leader: Option<BrokerId>,
     is_unclean: bool,
+}
+
+/// The replica that Kafka elects if the ISR and the ELR are empty: the last one that it has elected.
+///
+/// Kafka stores only that replica as the last known ELR. If YAKt defers the election of a member of the ELR, because its
+/// directory has changed, it stores that member behind the replica that has really led.
+pub(super) fn last_known_leader(partition: &Partition) -> Option<BrokerId> {
+    match partition.last_known_elr[..] {
+        [leader] => Some(leader),
+        [_, deferred] if partition.directory(deferred) == Some(directory::REPLACED) => {
+            Some(deferred)
+        }
+        _ => None,
+    }
 }
 
 fn raw_leader_id(leader: Option<BrokerId>) -> i32 {

@@ -1,7 +1,7 @@
 //! Collects what the image, the answers of brokers and the history show of the replicas of a partition without a leader.
 
 use super::unclean_setting::UncleanSince;
-use super::{is_clean, is_eligible, is_marked, last_leader};
+use super::{is_clean, is_eligible, is_marked, kafkas_last_leader, last_leader};
 use crate::ids::{BrokerId, Offset};
 use crate::image::Partition;
 use crate::rules::DecisionContext;
@@ -83,7 +83,9 @@ impl<'a> Candidates<'a> {
         let can_query = ctx.soft_state.replica_logs.is_some()
             && partition.replicas.len() > 1
             && !partition.replicas.iter().any(|id| ctx.image.is_sessionless(*id));
-        let last_leader = last_leader(partition).or_else(|| history.as_ref()?.last_leader());
+        let erased_leader = || history.as_ref()?.last_leader();
+        let last_leader = last_leader(partition).or_else(erased_leader);
+        let kafkas_last_leader = kafkas_last_leader(partition).or_else(erased_leader);
 
         let candidate = |(&broker, answer): (&BrokerId, &'a ReplicaAnswer)| {
             let is_running = eligibility.is_running(broker, partition);
@@ -103,7 +105,7 @@ impl<'a> Candidates<'a> {
                     !it.is_active() && partition.directory(broker).is_none_or(is_online)
                 }),
                 has_new_directory,
-                is_eligible: is_eligible(partition, last_leader, broker),
+                is_eligible: is_eligible(partition, kafkas_last_leader, broker),
                 is_complete: is_clean(partition, broker) && !has_new_directory,
                 is_last_leader,
                 follows_last_leader: (is_last_leader && !has_new_directory)

@@ -4,7 +4,7 @@
 //! changed now.
 
 use super::unclean_setting::UncleanSince;
-use super::{Candidate, Candidates, UncleanElection};
+use super::{Candidate, Candidates, UncleanElection, is_clean};
 use crate::ids::{BrokerId, Millis, Stamp};
 use crate::rules::replica_logs::ANSWER_WAIT_MS;
 
@@ -100,13 +100,18 @@ impl Candidates<'_> {
 
     /// The time for brokers that are down, and may have records that Kafka's choice has lost.
     fn recovery_time_left(&self, choice: &Candidate<'_>, unclean: UncleanElection) -> i64 {
+        // Kafka's choice is a moved replica that has crashed, so it may lack records of the last leader.
+        let awaits_last_leader = !choice.is_last_leader
+            && !is_clean(self.partition, choice.broker)
+            && self.iter().any(|it| it.is_last_leader && it.is_silent());
+        let awaits_all_records = awaits_last_leader || self.iter().any(|it| it.is_complete);
         match self.wait_limit_ms {
             // An unclean election gives up the replicas that are down.
             _ if unclean != UncleanElection::Forbidden => 0,
             // The wait without a limit applies instead.
             _ if choice.may_be_new() => 0,
             // The last leader has kept its page cache.
-            _ if self.has_host_survived() && !self.iter().any(|it| it.is_complete) => 0,
+            _ if self.has_host_survived() && !awaits_all_records => 0,
             Some(limit_ms) => limit_ms.saturating_sub(self.waited_ms(choice)),
             None => i64::MAX,
         }

@@ -381,7 +381,7 @@ impl PartitionHistory {
             };
         }
         if let Some(last_known_elr) = &change.last_known_elr {
-            self.last_known_leader = last_known_elr.first().map(|id| id.0);
+            self.last_known_leader = last_known_elr.last().map(|id| id.0);
         }
         if let Some(elr) = &change.eligible_leader_replicas {
             self.is_elr_empty = elr.is_empty();

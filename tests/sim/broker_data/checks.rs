@@ -79,6 +79,8 @@ pub(super) struct Checks {
 
 #[derive(Default)]
 struct PartitionHistory {
+    /// When the partition was created or restored.
+    created_at_ms: i64,
     /// The acknowledged records that no leader has lost.
     acknowledged_log: Vec<LogRecord>,
     /// The last ISR that was not empty.
@@ -272,13 +274,17 @@ impl Cluster {
         self.log_partition(partition);
         let mut history =
             self.checks.partitions.remove(&partition_key(partition)).unwrap_or_default();
+        if is_new {
+            history.created_at_ms = self.now_ms;
+        }
         if is_new || self.checks.is_leader_changing_isr {
             history.last_isr = isr;
             history.loss_cause = Some(LossCause::LastReplicaToFail);
         } else if !isr.is_empty() && isr.iter().all(|replica| history.last_isr.contains(replica)) {
             for departed_broker in history.last_isr.iter().filter(|replica| !isr.contains(replica))
             {
-                let cause = self.isr_removal_cause(*departed_broker, partition);
+                let cause =
+                    self.isr_removal_cause(*departed_broker, partition, history.created_at_ms);
                 if cause.is_none() {
                     let text = format!(
                         "at {} ms broker {} leaves {} to {isr:?}",
@@ -303,9 +309,12 @@ impl Cluster {
         &self,
         departed_broker: BrokerId,
         partition: PartitionView<'_>,
+        created_at_ms: i64,
     ) -> Option<LossCause> {
-        let failed_at_ms =
-            |id: &BrokerId| self.brokers[id.0 as usize].failed_at_ms.unwrap_or(self.now_ms);
+        // A restore puts replicas with equal logs into the ISR, so their earlier failures have no order.
+        let failed_at_ms = |id: &BrokerId| {
+            self.brokers[id.0 as usize].failed_at_ms.unwrap_or(self.now_ms).max(created_at_ms)
+        };
         let others_failed_at_ms = partition.isr().iter().map(failed_at_ms).max()?;
         let later_by_ms = failed_at_ms(&departed_broker) - others_failed_at_ms;
         let broker = &self.brokers[departed_broker.0 as usize];

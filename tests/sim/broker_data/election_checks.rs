@@ -111,15 +111,8 @@ impl Cluster {
         let election = Election { image, partition, outage, leader, kafka_leader, allows_unclean };
         self.count_election(&election);
         let mut findings = Vec::new();
-        // YAKt stores no last leader if Kafka may have elected a replica with a new directory during the outage.
-        let is_last_leader_unknown = current_choice.is_some_and(|it| {
-            it.rule == KafkaRule::LastKnownLeader
-                && self.has_new_directory(it.broker, key)
-                && image.partition(key.0, key.1).is_some_and(|it| it.last_known_elr().is_empty())
-        });
         // While YAKt waits, a broker can return that Kafka would now prefer. A tie goes to either.
         if !is_complete
-            && !is_last_leader_unknown
             && choice.is_some_and(|it| it.broker != leader)
             && let Some(choice) = current_choice.filter(|it| it.broker != leader)
             && self.is_tie(&election, choice.broker)

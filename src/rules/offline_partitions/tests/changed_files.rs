@@ -212,3 +212,79 @@ fn replica_that_has_answered_and_is_moved_during_the_wait_is_still_awaited() {
         });
     }
 }
+
+/// Broker 1 is in the ELR, and broker 2 is the last leader. Broker 3 has been down for a long time.
+fn with_eligible_follower_and_stale_replica(test: impl Fn(Outage)) {
+    with_partition(&[1, 2, 3], |mut outage| {
+        if outage.cluster.image.features().elr_enabled() {
+            let resource = ConfigResource::topic("a");
+            outage.cluster = outage.cluster.with_config(resource, MIN_INSYNC_REPLICAS, "2");
+            outage.fence(3);
+            outage.leader_after(10 * MINUTE_MS);
+            outage.fence(1);
+            test(outage);
+        }
+    });
+}
+
+#[test]
+fn moved_member_of_the_elr_stays_kafkas_choice_after_its_crash() {
+    // The log of the moved replica, that of the last leader if it returns, and the new leader.
+    let cases = [(FULL, Some(FULL), 1), (SHORT, Some(FULL), 2), (FULL, Some(SHORT), 1)];
+    for case @ (moved_log, last_leaders_log, leader) in cases.into_iter().chain([(FULL, None, 1)]) {
+        for is_crash_seen in [false, true] {
+            with_eligible_follower_and_stale_replica(|mut outage| {
+                if is_crash_seen {
+                    outage.kill(2)
+                } else {
+                    outage.fence(2)
+                }
+                start_after_move(&mut outage, 1, moved_log);
+                assert_eq!(outage.leader(), None);
+                assert_eq!(*outage.view().last_known_elr(), *broker_ids(&[2, 1]));
+
+                outage.fence(1);
+                outage.start_in(1, directory_id(11), false, moved_log);
+                outage.register(2, directory_id(2), false);
+                assert_eq!(outage.leader_after(MINUTE_MS), None, "broker 2 is awaited: {case:?}");
+                match last_leaders_log {
+                    Some(log) => outage.start(2, log),
+                    None => _ = outage.leader_after(4 * MINUTE_MS),
+                }
+                assert_eq!(outage.leader(), Some(leader), "{case:?}");
+                assert!(outage.view().last_known_elr().is_empty());
+            });
+        }
+    }
+}
+
+#[test]
+fn last_leader_stays_kafkas_choice_if_a_moved_member_of_the_elr_crashes_before_it_runs() {
+    with_eligible_follower_and_stale_replica(|mut outage| {
+        outage.fence(2);
+        outage.register(1, directory_id(11), true);
+        outage.assign_directory(1, directory_id(11));
+        outage.register(1, directory_id(11), false);
+        assert_eq!(*outage.view().last_known_elr(), [BrokerId(2)]);
+        outage.start(2, FULL);
+        assert_eq!(outage.leader_after(5 * MINUTE_MS - 1), None, "broker 1 is awaited");
+        assert_eq!(outage.leader_after(1), Some(2));
+    });
+}
+
+#[test]
+fn first_moved_member_of_the_elr_is_the_last_known_leader_while_it_runs() {
+    with_eligible_follower(|mut outage| {
+        outage.fence(2);
+        start_after_move(&mut outage, 1, Refuses);
+        start_after_move(&mut outage, 2, Refuses);
+        assert_eq!(outage.leader(), None);
+        assert_eq!(*outage.view().last_known_elr(), *broker_ids(&[2, 1]));
+        outage.fence(1);
+        assert_eq!(outage.leader(), None);
+        assert_eq!(*outage.view().last_known_elr(), [BrokerId(2)]);
+        start_after_move(&mut outage, 1, Refuses);
+        assert_eq!(outage.leader(), None);
+        assert_eq!(*outage.view().last_known_elr(), [BrokerId(2)]);
+    });
+}
