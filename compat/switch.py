@@ -258,8 +258,9 @@ def switch(seed: int) -> None:
             verifier.wait_for_progress()
             work.end()
             after = cluster.state()
-            in_between = [line for line in after.splitlines() if "in-between" not in line]
-            assert before.splitlines() == in_between, f"{before}\nis now\n{after}"
+            # One of the faults creates the topic in-between during the first migration. The second one must keep it.
+            kept = [line for line in after.splitlines() if "in-between" in before or "in-between" not in line]
+            assert before.splitlines() == kept, f"{before}\nis now\n{after}"
             cluster.check_kept({id: pids[id] for id in cluster.unharmed})
             clients.create_topic(at, f"made-by-{where[:4]}", 3)
         problems = verifier.close()
