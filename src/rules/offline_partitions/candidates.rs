@@ -150,8 +150,10 @@ impl<'a> Candidates<'a> {
     /// The offset from which this broker has been active in the outage; the highest one if that is unknown, or begins now.
     pub(super) fn runs_since(&self, candidate: &Candidate<'_>) -> Offset {
         let broker = self.ctx.image.broker(candidate.broker).filter(|it| it.is_active());
-        let began_at = self.history.as_ref().and_then(|it| it.leader_lost_at());
-        broker.zip(began_at).map_or(Offset::MAX, |(it, began_at)| it.stamp.offset.max(began_at))
+        let since = broker.zip(self.history.as_ref()).and_then(|(broker, history)| {
+            Some(history.active_since(broker).max(history.leader_lost_at()?))
+        });
+        since.unwrap_or(Offset::MAX)
     }
 
     /// Whether a new process of this broker has registered, and has not been unfenced yet.

@@ -5,6 +5,7 @@ use super::outage_fixture::{Outage, with_outage, with_partition};
 use super::*;
 use crate::ids::ConfigResource;
 use crate::records::{ClearElrRecord, PartitionChangeRecord, Record};
+use crate::rules::broker_changes::change_of;
 use crate::rules::configs::UNCLEAN_LEADER_ELECTION_ENABLE;
 use crate::rules::test_cluster::{broker_ids, directory_id, topic_id};
 use crate::rules::{BrokerChangePlan, LeaderSoftState};
@@ -509,6 +510,23 @@ fn unclean_election_waits_10_seconds_for_answers() {
             assert_eq!(outage.leader_after(wait_ms), Some(leader));
         });
     }
+}
+
+#[test]
+fn change_of_a_running_brokers_registration_does_not_change_kafkas_choice() {
+    with_partition(&[3, 1, 2], |outage| {
+        let mut outage = allow_unclean_elections(outage);
+        set_isr(&mut outage, &[3]);
+        outage.set_replica(1, FULL);
+        outage.fence(3);
+        assert_eq!(outage.leader(), None);
+        // Another directory of broker 1 has failed.
+        let mut change = change_of(outage.cluster.image.broker(BrokerId(1)).unwrap());
+        change.log_dirs = vec![directory_id(1)];
+        outage.cluster.write_records([change]);
+        outage.set_replica(2, FULL);
+        assert_eq!(outage.leader(), Some(1));
+    });
 }
 
 #[test]

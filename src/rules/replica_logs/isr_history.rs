@@ -11,7 +11,7 @@ use crate::ids::{
     BrokerEpoch, BrokerId, ConfigKind, ConfigResource, Epoch, Millis, NO_BROKER, Offset, Stamp,
 };
 use crate::image::partition::NO_LEADER_CHANGE;
-use crate::image::{Image, Partition};
+use crate::image::{BrokerRegistration, Image, Partition};
 use crate::records::batch::Batch;
 use crate::records::{ConfigRecord, PartitionChangeRecord, Record};
 use crate::rules::broker_changes::RECORDS_PER_SLICE_MAX;
@@ -312,6 +312,16 @@ impl OutageHistory<'_> {
     /// The offset of the record that took the leader away.
     pub(crate) fn leader_lost_at(&self) -> Option<Offset> {
         self.own.leader_loss
+    }
+
+    /// The offset from which this active broker has been active, as far back as the history goes. A registration also
+    /// changes if a directory fails or is cordoned, so its last change counts only until the history has that record.
+    pub(crate) fn active_since(&self, broker: &BrokerRegistration) -> Offset {
+        if broker.stamp.offset >= self.cluster.end_offset {
+            return broker.stamp.offset;
+        }
+        let unfencing = self.cluster.fence_changes.get(&broker.id).and_then(|it| it.last());
+        unfencing.map_or(broker.registered_at, |(stamp, _)| stamp.offset.max(broker.registered_at))
     }
 
     /// Whether the process that this broker had when the partition lost its leader was seen to end on a running host.
