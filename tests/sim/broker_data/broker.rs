@@ -232,8 +232,9 @@ impl Cluster {
                 .with_log_dirs(disk.online_directories())
                 .with_previous_broker_epoch(disk.clean_shutdown_epoch.unwrap_or(-1));
         self.oracle.broker_leaving_elr = disk.clean_shutdown_epoch.is_none().then_some(*id);
+        self.oracle.sender = Some(*id);
         let response = self.send_request(erase(request), 4);
-        self.oracle.broker_leaving_elr = None;
+        (self.oracle.broker_leaving_elr, self.oracle.sender) = (None, None);
         let Some(response) = response else {
             if self.replays_early {
                 self.assign_before_registration(index);
@@ -284,7 +285,10 @@ impl Cluster {
             .with_want_shut_down(broker.is_stopping);
         let seen_heartbeat = SeenHeartbeat { broker: broker.id, epoch, at: self.ticks() };
         self.step_controller(ControllerEvent::Heartbeats(vec![seen_heartbeat]));
-        let Some(response) = self.send_request(erase(request), 1) else { return };
+        self.oracle.sender = Some(self.brokers[index].id);
+        let response = self.send_request(erase(request), 1);
+        self.oracle.sender = None;
+        let Some(response) = response else { return };
         let response = response.downcast::<BrokerHeartbeatResponse>().unwrap();
         let broker = &mut self.brokers[index];
         broker.last_heartbeat_ms = self.now_ms;

@@ -89,6 +89,8 @@ struct PartitionHistory {
     loss_cause: Option<LossCause>,
     /// The leader epoch that the last unclean election began.
     unclean_epoch: Epoch,
+    /// Whether an operator has allowed the election of an empty replica, and no leader has served since.
+    is_log_given_up: bool,
     /// The number of acknowledged records that were lost, by cause.
     lost_record_counts: BTreeMap<LossCause, usize>,
 }
@@ -125,6 +127,15 @@ impl Checks {
             history.loss_cause = Some(LossCause::UncleanElection);
             history.unclean_epoch = partition.leader_epoch();
         }
+    }
+
+    /// An election that may lose records has given the partition to a replica without any.
+    pub(super) fn give_up_log(&mut self, key: PartitionKey) {
+        self.partitions.entry(key).or_default().is_log_given_up = true;
+    }
+
+    pub(super) fn is_log_given_up(&self, key: PartitionKey) -> bool {
+        self.partitions.get(&key).is_some_and(|history| history.is_log_given_up)
     }
 
     pub(super) fn acknowledged_count(&self) -> usize {
@@ -178,6 +189,7 @@ impl Cluster {
             history.acknowledged_log.truncate(retained_count);
         }
         history.last_isr = partition.isr().to_vec();
+        history.is_log_given_up = false;
         if self.brokers[leader].failed_at_ms.is_none() {
             history.loss_cause = Some(LossCause::LastReplicaToFail);
         }
@@ -188,8 +200,10 @@ impl Cluster {
         if matches!(record, Record::RegisterBroker(_) | Record::UnregisterBroker(_)) {
             self.oracle.follow_registration();
         }
-        if matches!(record, Record::BrokerRegistrationChange(change) if change.fenced < 0) {
-            self.oracle.follow_unfencing();
+        if let Record::BrokerRegistrationChange(change) = record
+            && change.fenced < 0
+        {
+            self.oracle.follow_unfencing(change.broker_id, image_before.end_offset());
         }
         let (topic_id, index) = match record {
             Record::Partition(partition) => (partition.topic_id, partition.partition_id),

@@ -96,6 +96,9 @@ impl Cluster {
                 && Demotions::of(image).is_demoted(it.broker)
         });
         let key = partition_key(elected);
+        if allows_unclean && self.log_of(leader, key).end_offset() == 0 {
+            self.checks.give_up_log(key);
+        }
         let is_clean = partition.elr.contains(&leader)
             || partition.isr.contains(&leader) && !partition.recovering;
         let is_complete = is_clean && !self.has_new_directory(leader, key);
@@ -306,7 +309,8 @@ impl Cluster {
                 self.clients.must_keep(record) && self.checks.is_still_acknowledged(key, record)
             });
             // Only an operator may give a partition to a new directory while another replica may have records.
-            let needs_operator = log.is_replacement && !election.allows_unclean;
+            let needs_operator =
+                log.is_replacement && !election.allows_unclean && !self.checks.is_log_given_up(key);
             let (copy, log) = (reported_log(**id), &reported_leader_log);
             let is_newer = copy.records.last().map(|it| it.epoch)
                 > log.latest_epoch().max(log.records.last().map(|it| it.epoch));

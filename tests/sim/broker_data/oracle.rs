@@ -21,6 +21,10 @@ pub(super) struct Oracle {
     isr_exits_ms: BTreeMap<(PartitionKey, BrokerId), i64>,
     /// The broker that the current request removes from ELRs, by an unclean registration or by unregistering it.
     pub(super) broker_leaving_elr: Option<BrokerId>,
+    /// The broker that has sent the current registration or heartbeat.
+    pub(super) sender: Option<BrokerId>,
+    /// For each broker, the offset of the record that has last unfenced it.
+    pub(super) unfenced_at: [Offset; BROKERS],
     /// Whether an operator has allowed unclean elections for all topics.
     pub(super) is_unclean_switched_on: bool,
 }
@@ -110,10 +114,13 @@ impl Cluster {
         };
         let reports_failed_directory = |id: &BrokerId| {
             let failed = self.brokers[id.0 as usize].disk.failed_directories();
-            is_acceptable(image_before, &old_partition, *id)
+            (is_acceptable(image_before, &old_partition, *id) || self.oracle.sender == Some(*id))
                 && old_partition.directory(*id).is_some_and(|dir| failed.contains(&dir))
         };
+        // A registration after a clean shutdown is handled like a fence, also if the broker is already fenced
+        // (`ReplicationControlManager.handleBrokerShutdown`).
         if self.oracle.broker_leaving_elr.is_some_and(is_member)
+            || self.oracle.sender.is_some_and(|id| old_view.is_in_sync(id))
             || old_partition.replicas.iter().any(reports_failed_directory)
             || new_view.leader().is_none()
                 && new_partition.replicas.iter().any(gets_unknown_directory)
@@ -146,7 +153,7 @@ impl Cluster {
                 let running =
                     partition.replicas.iter().filter(|id| is_acceptable(image, &partition, **id));
                 let broker = *running.min_by_key(|id| {
-                    image.broker(**id).map(|it| it.stamp.offset.max(outage.first_offset))
+                    self.oracle.unfenced_at[id.0 as usize].max(outage.first_offset)
                 })?;
                 let choice = KafkaChoice { broker, rule: KafkaRule::Unclean };
                 is_unclean.then(|| KafkaLeader::new(choice, since_ms))

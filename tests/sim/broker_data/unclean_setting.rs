@@ -4,7 +4,7 @@
 
 use yakt::api::erase;
 use yakt::controller::quorum_controller::ControllerEvent;
-use yakt::ids::ConfigKind;
+use yakt::ids::{BrokerId, ConfigKind, Offset};
 use yakt::image::PartitionView;
 
 use super::cluster::Cluster;
@@ -27,7 +27,8 @@ pub(super) enum SettingState {
 }
 
 impl Oracle {
-    pub(super) fn follow_unfencing(&mut self) {
+    pub(super) fn follow_unfencing(&mut self, broker: BrokerId, offset: Offset) {
+        self.unfenced_at[broker.0 as usize] = offset;
         self.outages.values_mut().for_each(|outage| outage.setting = SettingState::Read);
     }
 
