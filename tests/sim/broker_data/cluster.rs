@@ -344,7 +344,9 @@ impl Cluster {
         for proposal in proposals {
             // One batch can fence several brokers, and their order matters.
             let batch = Some(&proposal.batch).filter(|batch| !batch.is_control());
-            for record in batch.into_iter().flat_map(|batch| batch.decode().unwrap()) {
+            let records = batch.map(|batch| batch.decode().unwrap()).unwrap_or_default();
+            self.oracle.begin_batch(&records);
+            for record in records {
                 let image_before = self.image.clone();
                 let stamp = Stamp { offset: image_before.end_offset(), time: self.now_ms };
                 self.image.apply(&record, stamp).unwrap();

@@ -76,11 +76,17 @@ impl Cluster {
     ) {
         let leader = elected.leader().expect("the record elects a leader");
         let request = self.requested_elections.active_request();
-        let is_configured = self.allows_unclean(elected) && outage.setting != SettingState::Unread;
+        // Kafka's leader fails again. If the topic allows it, Kafka then elects another replica at once.
+        let is_fenced =
+            |it: KafkaLeader| self.oracle.brokers_being_fenced.contains(&it.choice.broker);
+        let successor = (outage.successor(image, partition, &self.oracle.unfenced_at))
+            .filter(|_| self.allows_unclean(elected) && outage.kafka_leader.is_some_and(is_fenced));
+        let is_setting_read = outage.setting != SettingState::Unread || successor.is_some();
+        let is_configured = self.allows_unclean(elected) && is_setting_read;
         let allows_unclean = request.is_some() || is_configured;
-        let current_choice = kafka_choice(image, partition, allows_unclean);
+        let current_choice = successor.or_else(|| kafka_choice(image, partition, allows_unclean));
         let kafka_leader = (outage.kafka_leader)
-            .filter(|it| is_acceptable(image, partition, it.choice.broker))
+            .filter(|it| successor.is_none() && is_acceptable(image, partition, it.choice.broker))
             .or_else(|| current_choice.map(|choice| KafkaLeader::new(choice, self.now_ms)));
         let choice = kafka_leader.map(|it| it.choice);
         // A request that waits for answers is decided again, with the replicas that run by then.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use yakt::ids::{BrokerEpoch, BrokerId, Offset, directory};
 use yakt::image::{Image, Partition, PartitionView};
+use yakt::records::Record;
 
 use super::cluster::{BROKERS, Cluster};
 use super::kafka_election::{KafkaChoice, KafkaRule, KafkaState, is_acceptable, kafka_choice};
@@ -25,6 +26,8 @@ pub(super) struct Oracle {
     pub(super) sender: Option<BrokerId>,
     /// For each broker, the offset of the record that has last unfenced it.
     pub(super) unfenced_at: [Offset; BROKERS],
+    /// The brokers that the current batch fences. The changes of their partitions come before those records.
+    pub(super) brokers_being_fenced: Vec<BrokerId>,
     /// Whether an operator has allowed unclean elections for all topics.
     pub(super) is_unclean_switched_on: bool,
 }
@@ -61,6 +64,14 @@ pub(super) struct KafkaLeader {
 }
 
 impl Oracle {
+    pub(super) fn begin_batch(&mut self, records: &[Record]) {
+        let fenced_broker = |record: &Record| match record {
+            Record::BrokerRegistrationChange(it) if it.fenced > 0 => Some(it.broker_id),
+            _ => None,
+        };
+        self.brokers_being_fenced = records.iter().filter_map(fenced_broker).collect();
+    }
+
     /// A registration is written or removed.
     pub(super) fn follow_registration(&mut self) {
         for state in self.kafka_states.values_mut() {
@@ -148,19 +159,13 @@ impl Cluster {
                 let choice = kafka_choice(image, &partition, allows_unclean)?;
                 Some(KafkaLeader { choice, since_ms, is_requested })
             };
-            // If that leader fails, the follower that has run for the longest time is the first to have joined its ISR.
             let successor = || {
-                let running =
-                    partition.replicas.iter().filter(|id| is_acceptable(image, &partition, **id));
-                let broker = *running.min_by_key(|id| {
-                    self.oracle.unfenced_at[id.0 as usize].max(outage.first_offset)
-                })?;
-                let choice = KafkaChoice { broker, rule: KafkaRule::Unclean };
+                let choice = outage.successor(image, &partition, &self.oracle.unfenced_at)?;
                 is_unclean.then(|| KafkaLeader::new(choice, since_ms))
             };
             outage.kafka_leader = (outage.kafka_leader)
                 .filter(|leader| is_acceptable(image, &partition, leader.choice.broker))
-                .or_else(|| outage.kafka_leader.and_then(|_| successor()))
+                .or_else(successor)
                 .or_else(|| elect(is_unclean, false))
                 .or_else(|| elect(is_requested, true));
             if let Some(choice) =
@@ -246,6 +251,22 @@ impl Cluster {
             has_changed_setting: false,
             setting: SettingState::Read,
         }
+    }
+}
+
+impl Outage {
+    /// If Kafka's leader fails, the follower that has run for the longest time is the first to have joined its ISR.
+    pub(super) fn successor(
+        &self,
+        image: &Image,
+        partition: &Partition,
+        unfenced_at: &[Offset],
+    ) -> Option<KafkaChoice> {
+        let failed = self.kafka_leader?.choice.broker;
+        let replicas = partition.replicas.iter().copied();
+        let running = replicas.filter(|id| *id != failed && is_acceptable(image, partition, *id));
+        let broker = running.min_by_key(|id| unfenced_at[id.0 as usize].max(self.first_offset))?;
+        Some(KafkaChoice { broker, rule: KafkaRule::Unclean })
     }
 }
 
