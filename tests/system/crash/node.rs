@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use rand::Rng;
 use rand::rngs::SmallRng;
 use testkit::controller::{Controller, STOP_TIMEOUT, static_voters};
@@ -129,6 +129,22 @@ impl Node {
             Some(disk) => disk.restart(),
             None => truncate_temp_files(&self.controller.data_dir(), random),
         }
+    }
+
+    /// A node that finds a damaged snapshot renames it and starts from an older one, so no write is missing. Without
+    /// this check, the test would not notice a snapshot that got its final name before its sync.
+    pub(crate) fn ensure_intact_snapshots(&self) -> Result<()> {
+        let data_dir = self.controller.data_dir();
+        // A follower may still be in its first start.
+        if !data_dir.exists() {
+            return Ok(());
+        }
+        for entry in fs::read_dir(data_dir)? {
+            let path = entry?.path();
+            let is_damaged = path.extension().is_some_and(|extension| extension == "damaged");
+            ensure!(!is_damaged, "a snapshot was damaged: {}", path.display());
+        }
+        Ok(())
     }
 
     /// Copies what its disk holds to where it stays when the disk goes.

@@ -125,7 +125,8 @@ impl<'a> Cluster<'a> {
         }
         self.sleep_randomly(DOWNTIME_MS_MAX).await;
         self.start_all_nodes()?;
-        self.verify_acknowledged_writes(is_last, stats).await
+        self.verify_acknowledged_writes(is_last, stats).await?;
+        self.nodes.iter().try_for_each(Node::ensure_intact_snapshots)
     }
 
     /// Who ends, and how: one of several, or all of them.
