@@ -51,7 +51,6 @@ pub(crate) enum Fault {
 
 /// One node.
 pub(crate) struct Node {
-    pub(crate) index: usize,
     /// It is dropped first, so its process ends before its disk is unmounted.
     pub(crate) controller: Controller,
     /// `None` where nothing can be mounted.
@@ -81,7 +80,7 @@ impl Node {
         fs::write(controller.properties_path(), properties)?;
         let lossy = env.lossy_fs_binary.as_ref();
         let disk = lossy.map(|lossy| Disk::mount(lossy, &mount_point)).transpose()?;
-        Ok(Self { index, controller, disk })
+        Ok(Self { controller, disk })
     }
 
     pub(crate) fn start(&mut self, yakt: &Path, quorum: &QuorumConfig) -> Result<()> {
