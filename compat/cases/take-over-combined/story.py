@@ -6,11 +6,12 @@ import shutil
 import sys
 from pathlib import Path
 
-from harness import clients, observer, ports
+from harness import clients, observer, ports, propagation
 from harness.node import YAKT, run_yakt
 from harness.progress import TIMEOUT_SECONDS, note, say, until
 from harness.stock import JAVA, NEWEST, Server, StockCluster, directory_id, environment_of, format_with_kafka
 
+PARTITIONS = 6
 RECORDS = [str(number) for number in range(2_000)]
 # What Kafka's log says when it is started on the directory of a YAKt node.
 REFUSED = "belongs to a YAKt controller"
@@ -125,6 +126,10 @@ class CombinedCluster(StockCluster):
         assert "yakt hand-back" in said, said
 
     def described(self) -> str:
+        """Waits for leaders first: YAKt elects one among killed brokers only after it has compared their logs."""
+        admin = clients.admin(self.at_brokers)
+        until("orders has leaders", lambda: len(clients.leaders(admin, "orders")) == PARTITIONS)
+        propagation.level(list(self.broker_addresses.values()))
         told = self.tools(f"kafka-topics --bootstrap-server {self.at_brokers} --describe")
         return re.sub(r"Leader: \S+|Isr: \S+|\s*(Last)?(Known)?Elr:.*", "", told)
 
@@ -177,7 +182,7 @@ def move(servers: int, version: str | None = None, is_static: bool = False, is_s
     with CombinedCluster(f"combined-{servers}-{version}-{kind}", servers, version, is_static) as cluster:
         cluster.start_combined()
         at = cluster.at_brokers
-        clients.create_topic(at, "orders", 6)
+        clients.create_topic(at, "orders", PARTITIONS)
         assert clients.produce(at, "orders", RECORDS) == len(RECORDS)
         before = cluster.described()
         cluster.take_over()
