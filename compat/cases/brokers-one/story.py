@@ -114,7 +114,7 @@ def stop_and_restart(cluster):
     said = broker.find_in_log("controller has asked us to exit controlled shutdown") is not None
     say(f"SIGTERM: status {status}, the controller let it go: {said}")
     broker.start()
-    until("the broker leads again", lambda: len(clients.leaders(clients.admin(at), "orders")) == 3)
+    clients.await_leaders(at, "orders", 3)
     values = clients.read_all(at, "orders")
     say(f"after the restart: {len(set().union(*values.values()))} records")
     say(f"acknowledged after it: {clients.produce(at, 'orders', range(RECORDS + 1000, RECORDS + 1100))}")

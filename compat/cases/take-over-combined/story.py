@@ -127,8 +127,7 @@ class CombinedCluster(StockCluster):
 
     def described(self) -> str:
         """Waits for leaders first: YAKt elects one among killed brokers only after it has compared their logs."""
-        admin = clients.admin(self.at_brokers)
-        until("orders has leaders", lambda: len(clients.leaders(admin, "orders")) == PARTITIONS)
+        clients.await_leaders(self.at_brokers, "orders", PARTITIONS)
         propagation.level(list(self.broker_addresses.values()))
         told = self.tools(f"kafka-topics --bootstrap-server {self.at_brokers} --describe")
         return re.sub(r"Leader: \S+|Isr: \S+|\s*(Last)?(Known)?Elr:.*", "", told)

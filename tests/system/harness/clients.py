@@ -25,6 +25,11 @@ UNDECIDED = (KafkaError._TIMED_OUT, KafkaError._TRANSPORT, KafkaError.REQUEST_TI
 
 
 def admin(servers):
+    """A new client. Do not keep it across a fault that can fence all running brokers.
+
+    Their Metadata responses then list no broker, with either controller. librdkafka 2.16 closes all connections after such
+    a response, and sometimes never uses its bootstrap servers again (issue 5301 of librdkafka).
+    """
     return AdminClient({"bootstrap.servers": servers, **QUIET})
 
 
@@ -46,7 +51,7 @@ def create_topic_at(servers, name, brokers):
 def create(servers, topic, partitions):
     client, attempts = admin(servers), itertools.count()
     until(f"{topic.topic} is created", lambda: is_created(client, topic, again=next(attempts) > 0))
-    until(f"{topic.topic} has leaders", lambda: len(leaders(client, topic.topic)) == partitions)
+    await_leaders(servers, topic.topic, partitions)
     propagation.level(servers.split(","))
 
 
@@ -73,6 +78,10 @@ def delete_topic(servers, name):
 
 def dotted(configs):
     return {key.replace("_", "."): value for key, value in configs.items()}
+
+
+def await_leaders(servers: str, name: str, partitions: int) -> None:
+    until(f"{name} has leaders", lambda: len(leaders(admin(servers), name)) == partitions)
 
 
 def leaders(client, name):

@@ -41,10 +41,7 @@ class RestoreCluster(StockCluster):
 
     def say_records(self, *topics: str) -> None:
         for topic in topics:
-            until(
-                f"{topic} has leaders",
-                lambda topic=topic: len(clients.leaders(clients.admin(self.at_brokers), topic)) == PARTITIONS,
-            )
+            clients.await_leaders(self.at_brokers, topic, PARTITIONS)
             read = clients.read_all(self.at_brokers, topic)
             say(f"  {topic} has {sum(map(len, read.values()))} records")
 

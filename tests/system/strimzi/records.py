@@ -20,7 +20,7 @@ class Records:
         # A broker forwards the request again if the active controller changes, so the topic may exist at the first attempt.
         admin = clients.admin(self.servers)
         until(f"{topic} is created", lambda: clients.is_created(admin, NewTopic(topic, 2, 1), again=True))
-        until(f"{topic} has leaders", lambda: len(clients.leaders(admin, topic)) == 2)
+        clients.await_leaders(self.servers, topic, 2)
 
     def after(self, step: str) -> None:
         """The controllers take a change, and the brokers follow them."""
