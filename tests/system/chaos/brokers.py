@@ -70,10 +70,9 @@ class Brokers:
             broker.start()
         for broker in self.all:
             broker.wait_up()
-        addresses = ",".join(broker.address for broker in self.all)
-        clients.create_topic(addresses, TOPIC, PARTITIONS, BROKERS)
-        self.admin = clients.admin(addresses)
-        self.verifier = clients.RecordVerifier(addresses, TOPIC)
+        self.addresses = ",".join(broker.address for broker in self.all)
+        clients.create_topic(self.addresses, TOPIC, PARTITIONS, BROKERS)
+        self.verifier = clients.RecordVerifier(self.addresses, TOPIC)
         self.verifier.wait_for_progress()
 
     def heal(self):
@@ -88,7 +87,7 @@ class Brokers:
 
     def whole(self):
         """Whether every partition has a leader and all its replicas in sync."""
-        found = clients.described(self.admin, TOPIC).values()
+        found = clients.described(clients.admin(self.addresses), TOPIC).values()
         return len(found) == PARTITIONS and all(it.leader >= 0 and len(it.isrs) == BROKERS for it in found)
 
     def end(self, note):

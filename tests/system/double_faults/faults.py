@@ -29,7 +29,6 @@ class Faults:
 
     def __init__(self, cluster: StockCluster, net: Net, capture: hosts.HeartbeatCapture, topics: list[str]) -> None:
         self.cluster, self.net, self.capture, self.topics = cluster, net, capture, topics
-        self.admin = clients.admin(cluster.at_brokers)
         self.events: list[Event] = []
         self.silent: set[int] = set()
         # The brokers whose hosts have had a firewall.
@@ -179,25 +178,30 @@ class Faults:
         """YAKt needs no request. Apache's controller does not elect a last leader with a new disk when it is unfenced,
         since its replicas are still assigned to the old directory, but with the next preferred election, by default
         after 5 minutes. That election is requested here."""
-        missing = [TopicPartition(topic, index) for index, it in self.describe(topic).items() if it.leader < 0]
+        partitions = self.describe(topic)
+        missing = [TopicPartition(topic, index) for index, it in partitions.items() if it.leader < 0]
         if missing and not ON_YAKT:
-            self.admin.elect_leaders(ElectionType.PREFERRED, missing).result()
-        return not missing
+            self.elect(ElectionType.PREFERRED, missing)
+        return bool(partitions) and not missing
 
     def elect_uncleanly(self) -> None:
         self.cluster.settle()
-        partitions = [TopicPartition(*it) for it in self.replicas()]
-        self.admin.elect_leaders(ElectionType.UNCLEAN, partitions).result()
+        self.elect(ElectionType.UNCLEAN, [TopicPartition(*it) for it in self.replicas()])
+
+    def elect(self, kind: ElectionType, partitions: list[TopicPartition]) -> None:
+        admin = clients.admin(self.cluster.at_brokers)
+        admin.elect_leaders(kind, partitions).result()
 
     def add_replica(self, broker: int) -> None:
         """Adds it to all partitions, and returns when it is in sync."""
         self.write_reassignment({partition: [*old, broker] for partition, old in self.replicas().items()})
         self.reassign(FAST_THROTTLE)
         for topic in self.topics:
-            until(
-                f"broker {broker} is in sync in {topic}",
-                lambda it=topic: all(broker in partition.isrs for partition in self.describe(it).values()),
-            )
+            until(f"broker {broker} is in sync in {topic}", lambda it=topic: self.is_in_all_isrs(broker, it))
+
+    def is_in_all_isrs(self, broker: int, topic: str) -> bool:
+        partitions = self.describe(topic).values()
+        return bool(partitions) and all(broker in it.isrs for it in partitions)
 
     # Firewalls and connections
 
@@ -331,7 +335,8 @@ class Faults:
         }
 
     def describe(self, topic: str) -> dict:
-        return clients.described(self.admin, topic)
+        """Its partitions, or none if no broker describes it. Each request needs a new client: see `clients.admin`."""
+        return clients.described(clients.admin(self.cluster.at_brokers), topic)
 
     def has_replicas(self, broker: int) -> bool:
         return any(broker in it for it in self.replicas().values())

@@ -15,7 +15,7 @@ from results import Result, result_path
 from scenarios import SCENARIOS, Scenario, select
 from workload import ASSIGNMENT, TOPICS, Writer
 
-from harness import moves_cluster
+from harness import clients, moves_cluster
 from harness.namespaces import Net
 from harness.progress import note, until
 from harness.stock import ON_YAKT, StockCluster
@@ -79,7 +79,8 @@ def is_in_sync(faults: Faults, topic: str) -> bool:
 
 def prepare_reuse(previous: Faults) -> None:
     """Removes what a scenario leaves behind: its topics, and what the controller has learned from a firewall."""
-    for deletion in previous.admin.delete_topics(previous.topics).values():
+    admin = clients.admin(previous.cluster.at_brokers)
+    for deletion in admin.delete_topics(previous.topics).values():
         deletion.result()
     for id in previous.firewalled:
         previous.stop(id)

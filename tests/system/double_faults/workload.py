@@ -64,8 +64,7 @@ class Writer(threading.Thread):
         assert self.producer.flush(TIMEOUT_SECONDS) == 0, f"the producer of {self.topic} did not finish"
 
     def replace_producer_without_brokers(self) -> None:
-        """While all brokers are fenced, their Metadata responses list no broker, with either controller. librdkafka 2.16 then
-        closes all connections, and sometimes never uses its bootstrap servers again. A new producer must be able to write."""
+        """A producer can lose its bootstrap servers as `clients.admin` describes. A new producer must be able to write."""
         try:
             self.producer.list_topics(self.topic, METADATA_SECONDS)
         except KafkaException as error:
