@@ -178,11 +178,10 @@ class Faults:
         """YAKt needs no request. Apache's controller does not elect a last leader with a new disk when it is unfenced,
         since its replicas are still assigned to the old directory, but with the next preferred election, by default
         after 5 minutes. That election is requested here."""
-        partitions = self.describe(topic)
-        missing = [TopicPartition(topic, index) for index, it in partitions.items() if it.leader < 0]
+        missing = [TopicPartition(topic, index) for index, it in self.describe(topic).items() if it.leader < 0]
         if missing and not ON_YAKT:
             self.elect(ElectionType.PREFERRED, missing)
-        return bool(partitions) and not missing
+        return not missing
 
     def elect_uncleanly(self) -> None:
         self.cluster.settle()
@@ -197,11 +196,10 @@ class Faults:
         self.write_reassignment({partition: [*old, broker] for partition, old in self.replicas().items()})
         self.reassign(FAST_THROTTLE)
         for topic in self.topics:
-            until(f"broker {broker} is in sync in {topic}", lambda it=topic: self.is_in_all_isrs(broker, it))
-
-    def is_in_all_isrs(self, broker: int, topic: str) -> bool:
-        partitions = self.describe(topic).values()
-        return bool(partitions) and all(broker in it.isrs for it in partitions)
+            until(
+                f"broker {broker} is in sync in {topic}",
+                lambda it=topic: all(broker in partition.isrs for partition in self.describe(it).values()),
+            )
 
     # Firewalls and connections
 
@@ -331,12 +329,12 @@ class Faults:
         return {
             (topic, index): partition.replicas
             for topic in self.topics
-            for index, partition in until(f"{topic} is described", lambda it=topic: self.describe(it)).items()
+            for index, partition in self.describe(topic).items()
         }
 
     def describe(self, topic: str) -> dict:
-        """Its partitions, or none if no broker describes it. Each request needs a new client: see `clients.admin`."""
-        return clients.described(clients.admin(self.cluster.at_brokers), topic)
+        """Waits until a broker lists its partitions. Each request needs a new client: see `clients.admin`."""
+        return until(f"{topic} is described", lambda: clients.described(clients.admin(self.cluster.at_brokers), topic))
 
     def has_replicas(self, broker: int) -> bool:
         return any(broker in it for it in self.replicas().values())
