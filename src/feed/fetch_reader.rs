@@ -402,6 +402,7 @@ impl DownloadSource for LogSource {
 
     fn read(&self, offset: Offset, mut buffer: BytesMut) -> Result<(Bytes, Offset)> {
         let batches = self.log.slice(offset, self.bytes_max)?;
+        buffer.clear();
         batches.iter().for_each(|batch| buffer.extend_from_slice(&batch.0));
         Ok((buffer.freeze(), batches.last().context("there are no batches")?.next_offset()))
     }

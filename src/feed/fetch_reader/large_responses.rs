@@ -34,7 +34,7 @@ const BUFFER_CAPACITY: usize = LARGE_RESPONSE_BYTES_MAX + 2 * SMALL_READ_BYTES;
 /// A snapshot or the log, with the size limit of a request.
 pub(super) trait DownloadSource: Send + Sync {
     fn key(&self, position: i64) -> BufferKey;
-    /// The bytes from this position on, in this empty buffer, and the position after them. Blocks.
+    /// The bytes from this position on, which replace those in this buffer, and the position after them. Blocks.
     fn read(&self, position: i64, buffer: BytesMut) -> Result<(Bytes, i64)>;
     fn end(&self) -> i64;
 }
@@ -63,7 +63,8 @@ impl Default for LargeResponses {
 }
 
 impl LargeResponses {
-    /// An empty buffer for the holder of a permit. It is new only if none is spare, so there are no more buffers than permits.
+    /// A buffer for the holder of a permit. It is new only if none is spare, so there are no more buffers than permits. A spare
+    /// one keeps its old bytes, because a read from a file would otherwise have to fill it with zeros first.
     fn take_buffer(&self) -> BytesMut {
         let mut spare_buffers = lock(&self.spare_buffers);
         let buffers = spare_buffers.upgrade().unwrap_or_else(|| {
@@ -77,8 +78,11 @@ impl LargeResponses {
             buffers
         });
         let mut buffer = lock(&buffers).pop().unwrap_or_default();
-        buffer.clear();
-        buffer.reserve(BUFFER_CAPACITY);
+        if buffer.capacity() < BUFFER_CAPACITY {
+            // A buffer that was sent from its middle gets its start back without a copy only if it is empty.
+            buffer.clear();
+            buffer.reserve(BUFFER_CAPACITY);
+        }
         buffer
     }
 
