@@ -6,6 +6,8 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures::FutureExt;
 use futures::channel::oneshot;
 use jsonwebtoken::jwk::{Jwk, KeyAlgorithm, PublicKeyUse};
@@ -135,7 +137,8 @@ impl SigningKeys {
 }
 
 impl SigningKey {
-    fn from_jwk(value: Value) -> Option<Self> {
+    fn from_jwk(mut value: Value) -> Option<Self> {
+        correct_rsa_key(&mut value);
         let key: Jwk = serde_json::from_value(value).ok()?;
         let common_parameters = &key.common;
         if common_parameters
@@ -149,5 +152,23 @@ impl SigningKey {
         let algorithm = common_parameters.key_algorithm;
         let key = DecodingKey::from_jwk(&key).ok()?;
         Some(Self { id, algorithm, key })
+    }
+}
+
+/// Gives an RSA key the form of RFC 7518. Some providers deviate from it in ways that Kafka accepts: their numbers are in
+/// standard Base64, have padding or a leading zero byte, or the algorithm is the type of the key.
+fn correct_rsa_key(key: &mut Value) {
+    let Some(key) = key.as_object_mut().filter(|key| key.get("kty").is_some_and(|it| it == "RSA"))
+    else {
+        return;
+    };
+    key.retain(|name, value| name != "alg" || value != "RSA");
+    for name in ["n", "e"] {
+        let Some(Value::String(number)) = key.get_mut(name) else { continue };
+        let url_safe_number = number.trim_end_matches('=').replace('+', "-").replace('/', "_");
+        if let Ok(bytes) = URL_SAFE_NO_PAD.decode(url_safe_number) {
+            let zero_count = bytes.iter().take_while(|byte| **byte == 0).count();
+            *number = URL_SAFE_NO_PAD.encode(&bytes[zero_count..]);
+        }
     }
 }

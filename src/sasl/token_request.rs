@@ -7,7 +7,7 @@ use form_urlencoded::Serializer;
 use serde_json::{Map, Value};
 
 use super::name_for_log;
-use crate::ids::Secret;
+use crate::ids::{Millis, Secret};
 use crate::settings::sasl::oauth_client::{OauthClientAuth, OauthClientKeys};
 
 /// A request to an identity provider.
@@ -81,18 +81,29 @@ impl OwnToken {
         let token = token.trim();
         // This decoder does not know the algorithm `none`.
         jsonwebtoken::decode_header(token).map_err(|_| "its token is not a signed JWT")?;
-        let claims =
-            token.split('.').nth(1).and_then(|payload| URL_SAFE_NO_PAD.decode(payload).ok());
-        let claims =
-            claims.and_then(|payload| serde_json::from_slice::<Map<String, Value>>(&payload).ok());
-        let claims = claims.ok_or("the claims of its token are invalid")?;
-        let time = |name: &str| claims.get(name).and_then(Value::as_f64);
-        let (Some(expiry), Some(issued_at)) = (time("exp"), time("iat")) else {
-            return Err("its token has no lifetime (exp, iat)".to_owned());
-        };
+        let (issued_at, expiry) = issue_and_expiry(token)?;
         let lifetime_ms = ((expiry - issued_at) * 1000.0) as i64;
         Ok(Self { token: token.as_bytes().to_vec().into(), lasts_ms: lifetime_ms })
     }
+
+    /// For how long the token lasts from `now` on. A provider can return a token from its cache, which is not new. If the
+    /// clock of this node is behind, the whole lifetime is the limit.
+    pub(crate) fn remaining_ms(&self, now: Millis) -> i64 {
+        let times = issue_and_expiry(&String::from_utf8_lossy(&self.token.0));
+        times.map_or(0, |(_, expiry)| {
+            ((expiry * 1000.0) as i64).saturating_sub(now).min(self.lasts_ms)
+        })
+    }
+}
+
+/// The claims `iat` and `exp` of a token, in seconds since 1970.
+fn issue_and_expiry(token: &str) -> Result<(f64, f64), &'static str> {
+    let claims = token.split('.').nth(1).and_then(|payload| URL_SAFE_NO_PAD.decode(payload).ok());
+    let claims =
+        claims.and_then(|payload| serde_json::from_slice::<Map<String, Value>>(&payload).ok());
+    let claims = claims.ok_or("the claims of its token are invalid")?;
+    let time = |name: &str| claims.get(name).and_then(Value::as_f64);
+    time("iat").zip(time("exp")).ok_or("its token has no lifetime (exp, iat)")
 }
 
 /// The error in a refusal of an identity provider (RFC 6749, 5.2), for the log.
@@ -167,6 +178,15 @@ mod tests {
             let actual = token_request(overrides);
             assert_eq!((actual.0.as_deref(), actual.1.as_str()), (authorization, body));
         }
+    }
+
+    #[test]
+    fn token_lasts_until_its_expiry_and_at_most_for_its_lifetime() {
+        let parts =
+            [r#"{"alg":"RS256"}"#, r#"{"iat":100,"exp":160}"#].map(|it| URL_SAFE_NO_PAD.encode(it));
+        let token = OwnToken::read(&format!("{}.{}.c2lnbmVk", parts[0], parts[1])).expect("good");
+        let remaining_ms = [0, 100_000, 150_000, 170_000].map(|now| token.remaining_ms(now));
+        assert_eq!(remaining_ms, [60_000, 60_000, 10_000, -10_000]);
     }
 
     #[test]

@@ -91,7 +91,11 @@ pub(super) async fn connect_and_authenticate(
     let login = match (&security.tokens, &security.sasl) {
         // The identity provider has a time limit of its own.
         (Some(tokens), _) => {
-            Some(SaslClient::with_token(tokens.get().await?, secure_random_bytes()))
+            let rejection = || HandshakeRejection(format!("{} needs a token", join(host, *port)));
+            Some(SaslClient::with_token(
+                tokens.get().await.with_context(rejection)?,
+                secure_random_bytes(),
+            ))
         }
         (None, keys) => keys.as_ref().and_then(|keys| SaslClient::new(keys, secure_random_bytes())),
     };

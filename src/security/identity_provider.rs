@@ -103,6 +103,8 @@ async fn exchange_request(
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
     let mut request = Request::get(path)
         .header(header::HOST, authority.as_str())
+        // Some firewalls refuse a request without it.
+        .header(header::USER_AGENT, format!("yakt/{}", crate::build_info::RELEASE))
         .header(header::ACCEPT, "application/json")
         .header(header::CONNECTION, "close");
     let mut form = String::new();
@@ -207,6 +209,7 @@ mod tests {
         let request = request.await.to_lowercase();
         assert!(request.starts_with("get /keys?a=b http/1.1\r\n"), "{request}");
         assert!(request.contains("\r\nhost: 127.0.0.1:"), "{request}");
+        assert!(request.contains("\r\nuser-agent: yakt/"), "{request}");
     }
 
     #[tokio::test]

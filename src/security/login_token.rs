@@ -15,11 +15,15 @@ use crate::ids::Secret;
 use crate::locks::lock;
 use crate::sasl::{OwnToken, SigningKeys, TokenRequest};
 use crate::settings::sasl::oauth_client::{OauthClientAuth, OauthClientKeys};
+use crate::time_and_random::{Clock, SystemClock};
 
-/// A token is replaced after this percentage of its lifetime (`sasl.login.refresh.window.factor`, 4.3.1).
+/// A token is replaced after this percentage of its remaining time (`sasl.login.refresh.window.factor`, 4.3.1).
 const REFRESH_WINDOW_PERCENT: u32 = 80;
 /// Minimum interval between two requests to the provider, whatever is configured.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
+/// A token is used for at least this time, even if it seems to have expired: the clock of this node may be wrong. So a
+/// provider that repeats an old token is asked at most once in this time.
+const REUSE_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// This node's token and its source.
 pub struct LoginTokenSource {
@@ -94,7 +98,7 @@ impl LoginTokenSource {
             let wait = retry_at.duration_since(now);
             bail!("cannot get a token from {endpoint}: {reason}; retrying in {wait:.1?}");
         }
-        let OwnToken { token, lasts_ms } = match self.fetch_token().await {
+        let own_token = match self.fetch_token().await {
             Ok(token) => token,
             Err(error) => {
                 let millis = |ms: i64| Duration::from_millis(ms.unsigned_abs()).max(BACKOFF_MIN);
@@ -110,18 +114,23 @@ impl LoginTokenSource {
             }
         };
         *attempts = Attempts::default();
+        let remaining_ms = own_token.remaining_ms(SystemClock::new().now());
+        let token = own_token.token;
         if let Some(signing_keys) = &self.signing_keys {
             signing_keys.set_own_token(token.clone());
         }
-        let lifetime = Duration::from_millis(u64::try_from(lasts_ms).unwrap_or_default());
-        // A file may contain a token of any age, so it is read each time.
-        let lifetime = if matches!(self.oauth_config.proof, OauthClientAuth::None) {
-            Duration::ZERO
+        let remaining = Duration::from_millis(u64::try_from(remaining_ms).unwrap_or_default());
+        let fetched_at = Instant::now();
+        // A file can be replaced at any time, so it is read for each login.
+        let (refresh_at, expires_at) = if matches!(self.oauth_config.proof, OauthClientAuth::None) {
+            (fetched_at, fetched_at)
         } else {
-            lifetime
+            let refresh_delay = remaining / 100 * REFRESH_WINDOW_PERCENT;
+            (
+                fetched_at + refresh_delay.max(REUSE_TIME_MIN),
+                fetched_at + remaining.max(REUSE_TIME_MIN),
+            )
         };
-        let refresh_at = now + lifetime / 100 * REFRESH_WINDOW_PERCENT;
-        let expires_at = now + lifetime;
         *lock(&self.current_token) =
             Some(CachedToken { token: token.clone(), refresh_at, expires_at });
         Ok(token)
@@ -171,16 +180,16 @@ mod tests {
         String::from_utf8(request).unwrap()
     }
 
+    /// A token with a lifetime of an hour, of which so many seconds remain.
     fn test_token(name: &str, seconds: i64) -> String {
-        let claims = format!("{{\"sub\":\"{name}\",\"iat\":0,\"exp\":{seconds}}}");
+        let expiry = SystemClock::new().now() / 1_000 + seconds;
+        let claims =
+            serde_json::json!({"sub": name, "iat": expiry - 3_600, "exp": expiry}).to_string();
         let parts = ["{\"alg\":\"ES256\"}", &claims].map(|part| URL_SAFE_NO_PAD.encode(part));
         format!("{}.{}.c2lnbmVk", parts[0], parts[1])
     }
 
-    #[tokio::test]
-    async fn token_is_cached_and_refreshed_before_expiry() {
-        let provider = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = provider.local_addr().unwrap().port();
+    fn token_source(port: u16) -> Arc<LoginTokenSource> {
         let signing_keys = Arc::new(SigningKeys::default());
         let keys = OauthClientKeys {
             token_endpoint_url: OauthEndpoint::Http(
@@ -196,7 +205,38 @@ mod tests {
             sasl_login_retry_backoff_max_ms: 1,
             tls: None,
         };
-        let tokens = Arc::new(LoginTokenSource::new(keys, Some(signing_keys)).unwrap());
+        Arc::new(LoginTokenSource::new(keys, Some(signing_keys)).unwrap())
+    }
+
+    #[tokio::test]
+    async fn token_from_the_cache_of_the_provider_is_used_until_its_own_expiry() {
+        let provider = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        // The seconds that remain, and the limits of the times until the refresh and until the expiry.
+        for (seconds, refresh_range, expiry_range) in
+            [(600, 400..=480, 500..=600), (-50, 1..=1, 1..=1)]
+        {
+            let tokens = token_source(provider.local_addr().unwrap().port());
+            let token = test_token("cached", seconds);
+            let response = format!("{{\"access_token\": \"{token}\"}}");
+            let asked_at = Instant::now();
+            let (result, _) =
+                tokio::join!(tokens.get(), respond_to_request(&provider, "200 OK", &response));
+            assert_eq!(result.unwrap().0, token.as_bytes(), "a fetched token is always tried");
+            let cached_token = lock(&tokens.current_token).clone().unwrap();
+            for (time, range) in
+                [(cached_token.refresh_at, refresh_range), (cached_token.expires_at, expiry_range)]
+            {
+                assert!(time >= asked_at + Duration::from_secs(*range.start()), "{seconds} s");
+                assert!(time <= Instant::now() + Duration::from_secs(*range.end()), "{seconds} s");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn token_is_cached_and_refreshed_before_expiry() {
+        let provider = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = provider.local_addr().unwrap().port();
+        let tokens = token_source(port);
         let rejection = respond_to_request(&provider, "401 No", "{\"error\": \"invalid_client\"}");
         let (result, request) = tokio::join!(tokens.get(), rejection);
         let error = format!("{:#}", result.unwrap_err());

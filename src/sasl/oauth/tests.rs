@@ -148,6 +148,31 @@ fn only_issuer_signatures_are_accepted() {
 
 /// Both machines, as a listener and somebody who has a token.
 #[test]
+fn rsa_keys_are_accepted_in_the_forms_that_kafka_accepts() {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::{STANDARD, URL_SAFE, URL_SAFE_NO_PAD};
+
+    let issuer = Issuer::new(Algorithm::RS256, "r");
+    let message = bearer_message(&issuer.sign_token(Some("r"), &valid_claims()));
+    let modulus =
+        URL_SAFE_NO_PAD.decode(issuer.jwk()["n"].as_str().expect("text")).expect("Base64");
+    for (field, value, is_accepted) in [
+        ("n", URL_SAFE_NO_PAD.encode([&[0], &modulus[..]].concat()), true),
+        ("n", URL_SAFE.encode(&modulus), true),
+        ("n", STANDARD.encode(&modulus), true),
+        ("e", "AAEAAQ==".to_owned(), true),
+        ("alg", "RSA".to_owned(), true),
+        ("alg", "RS512".to_owned(), false),
+        ("n", URL_SAFE_NO_PAD.encode([&[1], &modulus[..]].concat()), false),
+    ] {
+        let mut key = issuer.jwk();
+        key[field] = value.as_str().into();
+        let result = verify_login(&message, &oauth_config(&[]), &signing_keys(&[key]));
+        assert_eq!(result.is_ok(), is_accepted, "{field}={value}: {result:?}");
+    }
+}
+
+#[test]
 fn valid_token_authenticates_its_user() {
     let issuer = Issuer::new(Algorithm::ES256, "e");
     let keys = Arc::new(SigningKeys::default());
