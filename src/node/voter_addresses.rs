@@ -1,4 +1,4 @@
-//! Checks that running voters answer at the addresses that the quorum has for them.
+//! Checks that running voters answer at the addresses that the quorum has for them, and accept a new login there.
 //!
 //! Replication does not show that: controllers also find each other by their configured addresses, and a leader opens its own
 //! connections. The leader checks its followers, and they check the leader. No node checks itself, because its own address need
@@ -15,6 +15,7 @@ use crate::http::HttpContext;
 use crate::ids::{BrokerId, Endpoint, Millis, Voter};
 use crate::observations::node_findings::{FindingKind, NodeFindings};
 use crate::quorum::Quorum;
+use crate::security::HandshakeRejection;
 
 /// The pause between two rounds. An address that is new or has failed is checked in each.
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
@@ -43,7 +44,7 @@ pub(super) async fn check_voter_addresses(quorum: Quorum, context: HttpContext) 
         checks.retain(|id, checks| {
             let is_same = voters.iter().any(|it| it.id == *id && it.endpoints == checks.endpoints);
             if !is_same {
-                findings.clear(FindingKind::UnreachableAddress, &id.0.to_string());
+                clear_findings(findings, *id);
             }
             is_same
         });
@@ -83,17 +84,32 @@ impl AddressChecks {
         let subject = id.0.to_string();
         let Err(error) = quorum.check_address(id).await else {
             (self.failure_count, self.rounds_until_check) = (0, ROUNDS_BETWEEN_CHECKS);
-            findings.clear(FindingKind::UnreachableAddress, &subject);
+            clear_findings(findings, id);
             return;
         };
         self.failure_count = self.failure_count.saturating_add(1);
         let observation = format!("voter {subject}: {error:#}");
-        if self.failure_count >= FAILURES_MIN
-            && findings.set(FindingKind::UnreachableAddress, &subject, observation.clone())
-        {
+        let (kind, other_kind) = if error.is::<HandshakeRejection>() {
+            (FindingKind::FailedLogin, FindingKind::UnreachableAddress)
+        } else {
+            (FindingKind::UnreachableAddress, FindingKind::FailedLogin)
+        };
+        findings.clear(other_kind, &subject);
+        if self.failure_count < FAILURES_MIN || !findings.set(kind, &subject, observation.clone()) {
+            return;
+        }
+        if kind == FindingKind::FailedLogin {
+            tracing::warn!("this node cannot log in to a running voter: {observation}");
+        } else {
             tracing::warn!(
                 "a running voter does not answer at its advertised address: {observation}"
             );
         }
+    }
+}
+
+fn clear_findings(findings: &NodeFindings, voter: BrokerId) {
+    for kind in [FindingKind::UnreachableAddress, FindingKind::FailedLogin] {
+        findings.clear(kind, &voter.0.to_string());
     }
 }

@@ -25,6 +25,8 @@ pub(crate) enum FindingKind {
     SlowLink,
     /// A running voter does not answer at the address that the quorum has for it.
     UnreachableAddress,
+    /// TLS or the login of this node fails at a running voter.
+    FailedLogin,
     /// The look-up of a host name is slow, or fails.
     NameResolution,
     /// The clock differs from those of the other voters, or has jumped.
@@ -49,6 +51,7 @@ impl FindingKind {
             Self::SlowDisk => "slow_disks",
             Self::SlowLink => "slow_links",
             Self::UnreachableAddress => "unreachable_addresses",
+            Self::FailedLogin => "failed_controller_logins",
             Self::NameResolution => "name_resolution",
             Self::WrongClock => "wrong_clocks",
             Self::DifferentState => "different_state",

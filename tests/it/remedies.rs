@@ -121,6 +121,35 @@ fn status_and_doctor_name_what_is_wrong_with_running_voters() {
     wait_until_healthy(&first);
 }
 
+/// The others log in to the third node, so it follows their leader.
+#[test]
+fn refused_login_at_a_running_voter_is_not_reported_as_a_wrong_address() {
+    let (roots, (configs, _)) = ([(); 3].map(|()| temp_directory()), three_voter_configs());
+    let start = |index: usize, own_password: &str| {
+        let protocol = "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\n";
+        let keys = login_keys("controller", "right")
+            .replace("password=\"right\"", &format!("password=\"{own_password}\""));
+        let text = [&configs[index], protocol, &keys].concat();
+        Node::spawn(Path::new(YAKT), roots[index].path(), "info", &text)
+    };
+    let [first, _second, third] = [0, 1, 2].map(|index| start(index, "right"));
+    wait_until_healthy(&first);
+    third.stop();
+    let third = start(2, "wrong");
+    third.wait_for_log("this node cannot log in to a running voter");
+    let command = wait_for_remedy(&third, "correct_controller_login", &[3])["command"].clone();
+    let health = third.http_get("/v1/health");
+    assert!(
+        health.contains("failed_controller_logins") && !health.contains("unreachable_addresses"),
+        "{health}"
+    );
+    let output =
+        output_of(roots[2].path(), &command.as_str().unwrap().replace("FILE", "node.properties"));
+    assert!(output.contains("ERROR") && output.contains("password"), "{output}");
+    third.stop();
+    wait_until_healthy(&start(2, "right"));
+}
+
 #[test]
 fn new_quorum_names_the_missing_voter_and_the_lists_that_differ() {
     let (roots, (configs, addresses)) = ([(); 3].map(|()| temp_directory()), three_voter_configs());

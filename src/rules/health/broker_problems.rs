@@ -402,11 +402,13 @@ impl<'a> BrokerProblems<'a> {
     }
 
     /// Whether it is down, and all replicas are on other brokers, as after a scale-down. In a cluster
-    /// without partitions, nothing shows that a broker is not needed.
+    /// without partitions, nothing shows that a broker is not needed. A broker that has just crashed may be a new one that
+    /// was to get replicas.
     pub(super) fn is_drained(&self, id: BrokerId) -> bool {
         self.image.replica_count(id) == 0
             && self.image.counts().partitions > 0
             && self.seems_down(id)
+            && !self.evidence.brokers.events.has_failed_lately(id, self.evidence.cluster.now)
     }
 
     /// Moves the leaders away from the first of these brokers that has any, and that others can replace.

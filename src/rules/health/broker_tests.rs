@@ -242,6 +242,19 @@ fn broker_flaps_after_three_failures_until_it_is_stopped_or_stable() {
     assert_eq!(watched.names(), ["fenced_brokers 1"]);
 }
 
+#[test]
+fn broker_without_replicas_is_a_problem_for_ten_minutes_after_a_crash() {
+    let mut watched = WatchedCluster::new();
+    (5..=6).for_each(|id| watched.cluster.add_broker(id, None));
+    watched.set_fenced(5, 1, true);
+    assert_eq!(watched.names(), [""; 0], "an orderly stop is a scale-down");
+    watched.set_fenced(6, 1, false);
+    watched.cluster.advance_clocks(RECENT_MS);
+    assert_eq!(watched.names(), ["fenced_brokers 6"]);
+    watched.cluster.advance_clocks(1);
+    assert_eq!(watched.names(), [""; 0]);
+}
+
 /// The log of Apache's controllers does not show which records a request has caused.
 #[test]
 fn controlled_shutdown_between_two_images_is_no_failure() {

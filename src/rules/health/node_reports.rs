@@ -169,6 +169,7 @@ fn diagnose_finding(reports: &[NodeReport], name: &str, image: &Image) -> Option
         }
         StalledCommits => (&[CheckControllerDisks, CheckControllerLinks], Vec::new()),
         UnreachableAddresses => (&[CorrectAdvertisedAddress, CheckControllerLinks], Vec::new()),
+        FailedControllerLogins => (&[CorrectControllerLogin], ids),
         FrequentElections => (&[CheckControllerPauses], Vec::new()),
         WrongClocks => (&[SynchronizeClocks], Vec::new()),
         SlowDisks | DamagedStorage => (&[CheckControllerDisks], ids),
@@ -255,6 +256,7 @@ mod tests {
             SlowDisk,
             SlowLink,
             UnreachableAddress,
+            FailedLogin,
             NameResolution,
             WrongClock,
             DifferentState,

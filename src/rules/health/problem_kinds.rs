@@ -135,6 +135,9 @@ problem_kinds! {
     UnreachableAddresses, "unreachable_addresses", Warning, "controller", VotersHaveNoFault, ControllerFault,
         "{n} unable to reach a running voter at its advertised address",
         "Brokers and commands are sent to that address while the voter leads.";
+    FailedControllerLogins, "failed_controller_logins", Warning, "controller", VotersHaveNoFault, ControllerFault,
+        "{n} unable to log in to a running voter",
+        "Open connections go on, but the next election can fail.";
     NameResolution, "name_resolution", Warning, "controller", VotersHaveNoFault, ControllerFault,
         "{n} waiting for DNS, or getting errors from it",
         "Known addresses stay in use, but a controller that moves or restarts may not find the others.";

@@ -179,6 +179,12 @@ impl RecentEvents {
         })
     }
 
+    /// Whether this broker has lately been fenced without an orderly stop.
+    pub(super) fn has_failed_lately(&self, broker: BrokerId, now: Millis) -> bool {
+        let last_failure = self.failure_times.get(&broker).and_then(VecDeque::back);
+        last_failure.is_some_and(|time| now - *time <= RECENT_MS)
+    }
+
     /// The brokers that have failed again and again.
     pub(super) fn flapping_brokers(&self, now: Millis) -> Vec<BrokerId> {
         let is_flapping = |times: &VecDeque<Millis>| {
