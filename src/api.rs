@@ -97,8 +97,8 @@ pub trait ReadRequest: Request<Response: Send + 'static> + Send + 'static {
     fn expects_answer(&self) -> bool {
         true
     }
-    /// Most topics, partitions or other objects that the response needs. A long response is built on a separate
-    /// thread, so that other requests need not wait.
+    /// Most topics, partitions or other objects that the response needs. It decides in which line the read waits
+    /// for its turn, so that other requests need not wait.
     fn max_items_in_response(&self, _view: &ReadContext<'_>) -> usize {
         0
     }

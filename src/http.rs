@@ -62,6 +62,7 @@ use crate::sockets::BoundPort;
 pub use connections::{BODY_BYTES_MAX, CONNECTIONS_MAX, HEADERS_MAX};
 pub use context::{HttpContext, SnapshotMaker};
 pub use health::is_ready;
+pub(crate) use health::unready_reason;
 pub(crate) use history::change_filter::ChangeFilter;
 pub use history::group_by_origin::audit_entries;
 pub(crate) use history::group_by_origin::matching_audit_entries;

@@ -10,6 +10,8 @@
 mod broker_files;
 pub(crate) mod broker_listener_check;
 mod broker_sizes;
+pub(crate) mod creation_settings;
+mod first_leadership;
 mod replica_log_client;
 mod replica_log_queries;
 pub(crate) mod certificate_reload;
@@ -45,6 +47,8 @@ use crate::controller::voter_change_origins::VoterChangeOrigins;
 use crate::feed::delayed_fetch::FetchServer;
 use crate::feed::{PublishedState, copied_log_end};
 use crate::format::{self, OpenedDirectory};
+// `yakt doctor` asks the brokers as a node does.
+pub(crate) use crate::http::broker_configs::{BrokerFileCache, BrokerFiles};
 use crate::http::{self, HttpServer};
 use crate::ids::{Epoch, Voter};
 use crate::metrics::Metrics;
@@ -53,7 +57,7 @@ use crate::quorum::{Quorum, QuorumEvents};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, RandomSource, SystemClock};
-use crate::wire::{self, KafkaListeners, WireContext};
+use crate::wire::{self, BoundListener, KafkaListeners, WireContext};
 use confirmed_reads::ConfirmingMailbox;
 use quorum_adapters::{PeerApi, QuorumApi};
 pub use systemd::ServiceManager;
@@ -82,7 +86,8 @@ pub struct ProcessHooks<'a> {
     pub reload: Option<&'a dyn Fn()>,
 }
 
-/// Runs a node until SIGTERM or SIGINT. `on_started` is called when its listeners accept connections.
+/// Runs a node until SIGTERM or SIGINT. `on_started` is called when its listeners accept connections. The only voter of a
+/// quorum also waits until it accepts writes.
 pub async fn run(
     settings: Settings,
     opened_directory: OpenedDirectory,
@@ -99,17 +104,16 @@ pub async fn run(
     let node = RunningNode::start(settings, opened_directory).await?;
     let quit_task = state_log::log_state_at_signals(quit, node.state_receiver.clone());
     node.quorum.fault().spawn_vital("the SIGQUIT task", quit_task);
-    let quorum = node.state_receiver.borrow().quorum.clone();
-    on_started(&StartedNode {
-        settings: &node.settings,
-        kafka: node.kafka_listeners.addresses(),
-        http: node.http_server.addresses(),
-        voters: if quorum.voters.is_empty() {
-            &node.opened_directory.voters
-        } else {
-            &quorum.voters
-        },
-    });
+    let announcement = async {
+        first_leadership::wait_if_only_voter(&node.http_context, || node.voters()).await;
+        on_started(&StartedNode {
+            settings: &node.settings,
+            kafka: node.kafka_listeners.addresses(),
+            http: node.http_server.addresses(),
+            voters: &node.voters(),
+        });
+        std::future::pending().await
+    };
     let notify_task = Arc::clone(&manager)
         .run_notifications(node.state_receiver.clone(), node.http_context.clone());
     node.quorum.fault().spawn_vital("the sd_notify task", notify_task);
@@ -126,6 +130,7 @@ pub async fn run(
     };
     tokio::select! {
         message = node.quorum.fault().raised() => anyhow::bail!("{message}"),
+        () = announcement => {}
         () = reload_task => {}
         _ = terminate.recv() => tracing::info!("SIGTERM: stopping"),
         _ = interrupt.recv() => tracing::info!("SIGINT: stopping"),
@@ -190,12 +195,14 @@ impl RunningNode {
             opened_directory.voters.clone(),
         )
         .await?;
+        let settings = Arc::new(with_bound_ports(&settings, &kafka)?);
         let clock: Arc<dyn Clock> = quorum.clock();
         let observations =
             Arc::new(NodeObservations::new(security.findings().clone(), quorum.observation()));
         let metrics = Metrics::with_channel(Arc::clone(security.channel()));
         let metrics = Arc::new(metrics.with_shared(Arc::clone(&observations), quorum.metrics()));
         format::lost_log_recovery::note_log_created(&settings, clock.now())?;
+        let broker_files = BrokerFileCache::new(&settings);
         let context = start_controller(
             &quorum,
             events,
@@ -205,6 +212,7 @@ impl RunningNode {
             clock,
             metrics,
             &observations,
+            broker_files.clone(),
         );
         let reload_certificates = Arc::new(Notify::new());
         start_background_tasks(&quorum, &context, &security, &reload_certificates);
@@ -212,7 +220,12 @@ impl RunningNode {
             quorum.fault().spawn_vital("the JWKS refresh", task);
         }
         let https = security.web();
-        let kafka_listeners = wire::start(kafka, wire_context(&quorum, &context), security)?;
+        let kafka_listeners = wire::start_with_broker_settings(
+            kafka,
+            wire_context(&quorum, &context),
+            security,
+            Some(Arc::new(broker_files)),
+        )?;
         let http_server = http::start(http_ports, context.clone(), https).await?;
         let start_line = start_line::log_when_started(quorum.note_listening(), context.clone());
         quorum.fault().spawn_vital("the wait for the start", start_line);
@@ -231,6 +244,12 @@ impl RunningNode {
     /// The addresses of the Kafka listeners, and those of the HTTP listeners.
     pub(crate) fn addresses(&self) -> (&[SocketAddr], &[SocketAddr]) {
         (self.kafka_listeners.addresses(), self.http_server.addresses())
+    }
+
+    /// The voters in the log, or those that the directory was formatted with.
+    fn voters(&self) -> Vec<Voter> {
+        let voters = Arc::clone(&self.state_receiver.borrow().quorum.voters);
+        if voters.is_empty() { self.opened_directory.voters.clone() } else { voters.to_vec() }
     }
 
     pub(crate) async fn is_ready(&self) -> bool {
@@ -273,6 +292,19 @@ impl RunningNode {
     }
 }
 
+/// The settings with the ports that the system has chosen for port 0, so that stand-ins at these ports are recognized. The
+/// quorum does not get them, because it would store an address that changes at each start.
+fn with_bound_ports(
+    settings: &Settings,
+    bound_listeners: &[BoundListener],
+) -> anyhow::Result<Settings> {
+    let mut settings = settings.clone();
+    for (listener, bound_listener) in settings.listeners.iter_mut().zip(bound_listeners) {
+        listener.port = bound_listener.port()?;
+    }
+    Ok(settings)
+}
+
 /// Starts the controller, the health monitor and the partition moves. Returns what requests need of them.
 fn start_controller(
     quorum: &Quorum,
@@ -283,6 +315,7 @@ fn start_controller(
     clock: Arc<dyn Clock>,
     metrics: Arc<Metrics>,
     observations: &Arc<NodeObservations>,
+    file_cache: BrokerFileCache,
 ) -> http::HttpContext {
     let fetch_server = FetchServer::new(
         state_receiver.clone(),
@@ -301,11 +334,8 @@ fn start_controller(
         ControllerLoop::new(core, Arc::clone(&clock), Arc::new(quorum.clone()), events);
     let quorum_clock = quorum.clock();
     let (file_sender, broker_files) = watch::channel(Arc::default());
-    let file_reports = broker_files::report_broker_files(
-        state_receiver.clone(),
-        Arc::clone(settings),
-        file_sender,
-    );
+    let file_reports =
+        broker_files::report_broker_files(state_receiver.clone(), file_cache, file_sender);
     quorum.fault().spawn_vital("the requests for the files of brokers", file_reports);
     let voter_changes = VoterChangeOrigins::default();
     let mut controller = controller

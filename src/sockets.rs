@@ -69,6 +69,11 @@ impl BoundPort {
         }
     }
 
+    /// The number of the port, which the system has chosen if it was 0.
+    pub(crate) fn number(&self) -> io::Result<u16> {
+        Ok(self.socket.local_addr()?.port())
+    }
+
     /// Accepts connections from now on, in the current async runtime.
     pub fn listen(self) -> anyhow::Result<TcpListener> {
         self.socket.listen(BACKLOG).map_err(|error| listen_error(&self.name, error))

@@ -16,6 +16,7 @@
 //! | [`frame`] | length prefix, request and response headers |
 //! | [`dispatch`] [`classify_request`] | finds the API and its handler |
 //! | [`read_requests`] [`auto_create_missing_topics`] | answers from the published state; automatic creation of topics |
+//! | `read_turns` | the turns that keep many reads from delaying Raft |
 //! | [`authorization`] [`authorize_controller_requests`] | whether the caller may send the request, as a client or as a controller |
 //! | [`pending_request`] [`outcome`] | a request in flight; the format of its response |
 //! | [`broker_watch`] | notices that the process of a broker has ended |
@@ -49,6 +50,7 @@ pub mod metadata_fetch;
 mod classify_request;
 pub mod outcome;
 pub mod read_requests;
+mod read_turns;
 pub mod connection_limits;
 mod connection_admission;
 mod connection_quotas;
@@ -56,10 +58,13 @@ pub mod session;
 mod stand_in_log;
 pub mod pending_request;
 
+use std::sync::Arc;
+
 use crate::ids::Endpoint;
 use crate::security::ConnectionSecurity;
 use crate::sockets::open_files::OpenFileBudget;
 
+pub(crate) use auto_create_missing_topics::BrokerSettingsSource;
 use connection_limits::ConnectionLimits;
 pub use context::WireContext;
 pub use listener::{BoundListener, KafkaListeners};
@@ -79,6 +84,16 @@ pub fn start(
     context: WireContext,
     security: ConnectionSecurity,
 ) -> anyhow::Result<KafkaListeners> {
+    start_with_broker_settings(listeners, context, security, None)
+}
+
+/// Works like [`start`]. With `broker_settings`, the brokers decide on the automatic creation of topics.
+pub(crate) fn start_with_broker_settings(
+    listeners: Vec<BoundListener>,
+    context: WireContext,
+    security: ConnectionSecurity,
+    broker_settings: Option<Arc<dyn BrokerSettingsSource>>,
+) -> anyhow::Result<KafkaListeners> {
     let max_connections = usize::try_from(context.settings.max_connections).unwrap_or(usize::MAX);
     // A new connection may be a voter's, so only the open files limit their number. `max.connections` applies to clients
     // as a quota.
@@ -93,5 +108,6 @@ pub fn start(
     }
     let brokers = ConnectionLimits::allowed(max_connections).brokers;
     let class_limits = ConnectionLimits { brokers, ..by_open_files };
-    KafkaListeners::start(listeners, class_limits, dispatch::Dispatcher::new(context, security))
+    let dispatcher = dispatch::Dispatcher::with_broker_settings(context, security, broker_settings);
+    KafkaListeners::start(listeners, class_limits, dispatcher)
 }

@@ -65,6 +65,10 @@ impl ReadRequest for DescribeClusterRequest {
             .with_brokers(nodes.into_iter().map(|node| broker_row(node, view.version)).collect())
             .with_cluster_authorized_operations(operations)
     }
+
+    fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
+        client_endpoints::broker_items(view)
+    }
 }
 
 /// The brokers and the controller, as in a Metadata response.

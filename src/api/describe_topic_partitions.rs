@@ -18,7 +18,7 @@ use crate::api::{ReadRequest, authorized_operations};
 use crate::ids::{ApiKey, NO_BROKER, PartitionIndex};
 use crate::image::{PartitionView, TopicCounts, TopicView};
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
-use crate::rules::client_endpoints::ReachableBrokers;
+use crate::rules::client_endpoints::{ReachableBrokers, broker_items};
 use crate::rules::{ReadContext, topic_names};
 
 /// `max.request.partition.size.limit`: most partitions in one response.
@@ -46,9 +46,7 @@ impl ReadRequest for DescribeTopicPartitionsRequest {
             read_context: view,
             authorizer: RequestAuthorizer::of(view, ApiKey::DescribeTopicPartitions),
             reachable_brokers: ReachableBrokers::of(view),
-            remaining_capacity: usize::try_from(self.response_partition_limit)
-                .unwrap_or(0)
-                .clamp(1, PARTITIONS_MAX),
+            remaining_capacity: page_capacity(self),
             response: DescribeTopicPartitionsResponse::default(),
         };
         if requested_names.is_empty() {
@@ -93,12 +91,23 @@ impl ReadRequest for DescribeTopicPartitionsRequest {
     /// A page is short, but finding it may require checking all topics that the caller may not describe.
     fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
         let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeTopicPartitions);
-        match self.topics.len() {
-            0 if authorizer.allows_everything() => 0,
-            0 => view.image.counts().topics,
-            count => count,
-        }
+        let counts = view.image.counts();
+        let (topic_count, partition_count) = match self.topics.len() {
+            0 if authorizer.allows_everything() => (0, counts.topics + counts.partitions),
+            0 => (counts.topics, counts.partitions),
+            count => {
+                let names = self.topics.iter().take(PARTITIONS_MAX);
+                let topics = names.filter_map(|topic| view.image.topic_by_name(&topic.name));
+                (count, topics.map(TopicView::partition_count).sum())
+            }
+        };
+        broker_items(view) + topic_count + partition_count.min(page_capacity(self))
     }
+}
+
+/// Most partitions in the response to this request.
+fn page_capacity(request: &DescribeTopicPartitionsRequest) -> usize {
+    usize::try_from(request.response_partition_limit).unwrap_or(0).clamp(1, PARTITIONS_MAX)
 }
 
 fn encode_counts(counts: TopicCounts) -> Bytes {
@@ -329,7 +338,7 @@ mod tests {
     #[test]
     fn response_cost_estimate_counts_topics_needing_authorization() {
         let mut fixture = read_fixture();
-        let all_topics = DescribeTopicPartitionsRequest::default();
+        let all_topics = DescribeTopicPartitionsRequest::default().with_response_partition_limit(4);
         let topic = TopicRequest::default().with_name(topic_name("a"));
         let named_topics = DescribeTopicPartitionsRequest::default().with_topics(vec![topic; 7]);
         let max_items = |fixture: &ReadFixture| {
@@ -338,11 +347,13 @@ mod tests {
                 named_topics.max_items_in_response(&fixture.read_context(0)),
             ]
         };
-        assert_eq!(max_items(&fixture), [0, 7]);
+        // The brokers, the topics to check, and the partitions of the page.
+        let (page_items, named_items) = (2 + 4, 2 + 7 + 7 * 3);
+        assert_eq!(max_items(&fixture), [page_items, named_items]);
         fixture.settings.authorizer_is_set = true;
-        assert_eq!(max_items(&fixture), [3, 7]);
+        assert_eq!(max_items(&fixture), [page_items + 3, named_items]);
         fixture.settings.super_users.insert("User:ANONYMOUS".to_owned());
-        assert_eq!(max_items(&fixture), [0, 7]);
+        assert_eq!(max_items(&fixture), [page_items, named_items]);
     }
 
     #[test]

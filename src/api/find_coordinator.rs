@@ -17,7 +17,7 @@ use crate::ids::{ApiKey, NO_BROKER, parse_base64};
 use crate::refusal::Refusal;
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
-use crate::rules::client_endpoints::{AdvertisedNode, ReachableBrokers};
+use crate::rules::client_endpoints::{AdvertisedNode, ReachableBrokers, broker_items};
 
 impl ReadRequest for FindCoordinatorRequest {
     fn answer(&self, view: &ReadContext<'_>) -> FindCoordinatorResponse {
@@ -35,6 +35,13 @@ impl ReadRequest for FindCoordinatorRequest {
         }
         let coordinators = self.coordinator_keys.iter().map(|key| coordinator_row(key, find(key)));
         FindCoordinatorResponse::default().with_coordinators(coordinators.collect())
+    }
+
+    fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
+        let topic = coordinator_topic(self.key_type, view.version).ok();
+        let topic = topic.and_then(|topic| view.image.topic_by_name(topic.name()));
+        let partition_count = topic.map_or(0, |topic| topic.partition_count());
+        broker_items(view) + partition_count + self.coordinator_keys.len()
     }
 
     fn topics_to_create(&self, view: &ReadContext<'_>) -> Vec<CreatableTopic> {

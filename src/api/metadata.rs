@@ -9,10 +9,11 @@
 //! as an error. From 6 on, a leader without a matching listener has its own error. Topic ids can be requested
 //! from 12 on. 8 to 10 include the authorized operations of the cluster.
 
+mod response_encoding;
+
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
-use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -20,8 +21,9 @@ use kafka_protocol::messages::metadata_response::{
     MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
 };
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
-use kafka_protocol::protocol::{Encodable, StrBytes};
+use kafka_protocol::protocol::StrBytes;
 
+use crate::api::auto_topic_creation::topics_per_request_max;
 use crate::api::internal_topics::{self, InternalTopic};
 use crate::api::{AnyResponse, EncodedResponse, ReadRequest, authorized_operations};
 use crate::ids::{ApiKey, COMMAND_CLIENT_ID, METADATA_TOPIC, NO_BROKER, Uuid};
@@ -29,52 +31,50 @@ use crate::image::{PartitionView, TopicView};
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::client_endpoints;
 use crate::rules::client_endpoints::{AdvertisedNode, ReachableBrokers};
-use crate::rules::configs::created_topic_configs::put_length;
 use crate::rules::leader_eligibility::is_online;
 use crate::rules::{ReadContext, topic_names};
 
 /// A request for more topics than this counts as long, whatever their number of partitions.
 const TOPIC_LOOKUPS_MAX: usize = 10_000;
 
-/// Most partitions that are created for one request, except for a single topic with more. Clients retry,
-/// which creates the remaining topics.
-const CREATED_PARTITIONS_MAX: usize = 1_000;
-
 /// Above this number of partitions, the response has only the names of further topics, with an error: each
 /// partition takes up to 100 bytes, and all connections together have 512 MB. Clients can request all topics
 /// in pages (DescribeTopicPartitions).
 const RESPONSE_PARTITIONS_MAX: usize = 3_000_000;
-/// The first version with compact lengths, and with tagged fields at the end.
-const COMPACT_SINCE: i16 = 9;
 
 impl ReadRequest for MetadataRequest {
     fn answer(&self, view: &ReadContext<'_>) -> MetadataResponse {
         if let Some(error_response) = reject_topic_ids(self, view.version) {
             return error_response;
         }
-        let reachable_brokers = ReachableBrokers::of(view);
-        let topics = topic_rows(self, view, &reachable_brokers, RESPONSE_PARTITIONS_MAX);
-        response_without_topics(self, view, &reachable_brokers).with_topics(topics.collect())
+        build_response(self, view, RESPONSE_PARTITIONS_MAX)
     }
 
-    /// Encodes the response at once: the structs of a million topics would take many times as much memory.
+    /// Encodes the response at once, without its structs.
     fn answer_untyped(&self, view: &ReadContext<'_>) -> Box<dyn AnyResponse> {
         match reject_topic_ids(self, view.version) {
             Some(error_response) => Box::new(error_response),
-            None => Box::new(EncodedResponse(encode_response(self, view))),
+            None => Box::new(EncodedResponse(response_encoding::encode_response(
+                self,
+                view,
+                RESPONSE_PARTITIONS_MAX,
+            ))),
         }
     }
 
     fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize {
+        let broker_items = client_endpoints::broker_items(view);
         let Some(topic_requests) = requested_topics(self, view.version) else {
-            return view.image.counts().partitions;
+            let counts = view.image.counts();
+            return broker_items + counts.topics + counts.partitions;
         };
         let existing_topics =
             topic_requests.iter().take(TOPIC_LOOKUPS_MAX).filter_map(|topic| match &topic.name {
                 Some(name) if topic.topic_id.is_nil() => view.image.topic_by_name(name),
                 _ => view.image.topic(topic.topic_id),
             });
-        topic_requests.len() + existing_topics.map(TopicView::partition_count).sum::<usize>()
+        let partition_count: usize = existing_topics.map(TopicView::partition_count).sum();
+        broker_items + topic_requests.len() + partition_count
     }
 
     fn topics_to_create(&self, view: &ReadContext<'_>) -> Vec<CreatableTopic> {
@@ -99,17 +99,17 @@ impl ReadRequest for MetadataRequest {
                         || is_allowed(AclOperation::Create, topic))
             })
             .collect();
-        let topics_max = CREATED_PARTITIONS_MAX / view.settings.num_partitions.max(1) as usize;
         missing_names
             .into_iter()
-            .take(topics_max.max(1))
+            .take(topics_per_request_max(view.settings.num_partitions))
             .map(|name| creatable_topic(name, view))
             .collect()
     }
 }
 
 /// The topic as a broker would create it for a client (`DefaultAutoTopicCreationManager.creatableTopic`,
-/// 4.3.1), except that the controller's configuration determines the number of partitions and replicas.
+/// 4.3.1). The controller's configuration determines the numbers of partitions and replicas, unless the server replaces
+/// them with those of the brokers.
 fn creatable_topic(name: &str, view: &ReadContext<'_>) -> CreatableTopic {
     if let Some(topic) = InternalTopic::from_name(name) {
         return internal_topics::creatable_topic(topic, view);
@@ -184,63 +184,57 @@ fn response_without_topics(
     response
 }
 
-/// Encodes each topic immediately, to save memory.
-fn encode_response(request: &MetadataRequest, view: &ReadContext<'_>) -> anyhow::Result<Bytes> {
-    let version = view.version;
+/// The response as structs. After `partitions_max` partitions, topics have an error instead of partitions.
+fn build_response(
+    request: &MetadataRequest,
+    view: &ReadContext<'_>,
+    partitions_max: usize,
+) -> MetadataResponse {
     let reachable_brokers = ReachableBrokers::of(view);
-    let is_compact = version >= COMPACT_SINCE;
-    let mut body = BytesMut::new();
-    response_without_topics(request, view, &reachable_brokers).encode(&mut body, version)?;
-    // After the topics: the cluster's authorized operations, the general error, and the empty tagged section.
-    let operations = if (8..=10).contains(&version) { 4 } else { 0 };
-    let trailer_len = operations + if version >= 13 { 2 } else { 0 } + usize::from(is_compact);
-    let trailer = body.split_off(body.len().saturating_sub(trailer_len));
-    body.truncate(body.len().saturating_sub(if is_compact { 1 } else { 4 })); // that there are none
-    let topics = topic_rows(request, view, &reachable_brokers, RESPONSE_PARTITIONS_MAX);
-    if is_compact {
-        put_length(&mut body, topics.len());
-    } else {
-        body.put_i32(i32::try_from(topics.len())?);
-    }
-    for topic in topics {
-        topic.encode(&mut body, version)?;
-    }
-    body.extend_from_slice(&trailer);
-    Ok(body.freeze())
+    let topics =
+        listed_topics(request, view, partitions_max).into_iter().map(|topic| match topic {
+            Ok(topic) => describe_topic(&topic, view, &reachable_brokers),
+            Err(error_row) => *error_row,
+        });
+    response_without_topics(request, view, &reachable_brokers).with_topics(topics.collect())
 }
 
-/// The requested topics without duplicates. After `partitions_max` partitions, topics have an error instead of
-/// partitions.
-fn topic_rows<'a>(
-    request: &'a MetadataRequest,
-    view: &'a ReadContext<'_>,
-    reachable_brokers: &'a ReachableBrokers,
-    partitions_max: usize,
-) -> impl ExactSizeIterator<Item = MetadataResponseTopic> {
-    let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
-    let mut partition_count = 0;
-    lookup_topics(request, view, &authorizer).into_iter().map(move |lookup| {
-        let topic = match lookup {
-            Ok(topic) => topic,
-            Err(error_row) => return *error_row,
-        };
-        let operations = request.include_topic_authorized_operations;
-        let operations =
-            authorized_operations::topic_operations(&authorizer, topic.name(), operations);
-        let row = if partition_count < partitions_max {
-            partition_count += topic.partition_count();
-            describe_topic(topic, view, reachable_brokers)
-        } else {
-            topic_error(ResponseError::PolicyViolation, Some(topic_name(topic.name())))
-                .with_topic_id(topic.id())
-                .with_is_internal(topic_names::is_internal(topic.name()))
-        };
-        row.with_topic_authorized_operations(operations)
-    })
+/// A topic that the response has with its partitions.
+struct ListedTopic<'a> {
+    topic: TopicView<'a>,
+    name: &'a str,
+    authorized_operations: i32,
 }
 
 /// A topic, or the error row in its place.
-type TopicOrError<'a> = Result<TopicView<'a>, Box<MetadataResponseTopic>>;
+type TopicOrError<T> = Result<T, Box<MetadataResponseTopic>>;
+
+/// The requested topics without duplicates. Those after `partitions_max` partitions are errors.
+fn listed_topics<'a>(
+    request: &MetadataRequest,
+    view: &'a ReadContext<'_>,
+    partitions_max: usize,
+) -> Vec<TopicOrError<ListedTopic<'a>>> {
+    let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
+    let mut partition_count = 0;
+    let topics = lookup_topics(request, view, &authorizer).into_iter().map(|lookup| {
+        let topic = lookup?;
+        let name = topic.name();
+        let is_requested = request.include_topic_authorized_operations;
+        let authorized_operations =
+            authorized_operations::topic_operations(&authorizer, name, is_requested);
+        if partition_count >= partitions_max {
+            let error_row = topic_error(ResponseError::PolicyViolation, Some(topic_name(name)))
+                .with_topic_id(topic.id())
+                .with_is_internal(topic_names::is_internal(name))
+                .with_topic_authorized_operations(authorized_operations);
+            return Err(Box::new(error_row));
+        }
+        partition_count += topic.partition_count();
+        Ok(ListedTopic { topic, name, authorized_operations })
+    });
+    topics.collect()
+}
 
 /// All topics, or those with the requested ids if there are any ids, or else those with the requested names.
 /// If the caller may not describe a topic, the response shows neither whether a name exists nor the name of
@@ -249,7 +243,7 @@ fn lookup_topics<'a>(
     request: &MetadataRequest,
     view: &'a ReadContext<'_>,
     authorizer: &RequestAuthorizer<'_>,
-) -> Vec<TopicOrError<'a>> {
+) -> Vec<TopicOrError<TopicView<'a>>> {
     let Some(topic_requests) = requested_topics(request, view.version) else {
         let may_describe = |topic: &TopicView<'_>| {
             authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic.name()))
@@ -317,20 +311,17 @@ pub(super) fn topic_name(name: &str) -> TopicName {
 }
 
 fn describe_topic(
-    topic: TopicView<'_>,
+    listed: &ListedTopic<'_>,
     view: &ReadContext<'_>,
     reachable_brokers: &ReachableBrokers,
 ) -> MetadataResponseTopic {
+    let partitions = listed.topic.partitions();
     MetadataResponseTopic::default()
-        .with_name(Some(topic_name(topic.name())))
-        .with_topic_id(topic.id())
-        .with_is_internal(topic_names::is_internal(topic.name()))
-        .with_partitions(
-            topic
-                .partitions()
-                .map(|partition_view| partition_row(partition_view, view, reachable_brokers))
-                .collect(),
-        )
+        .with_name(Some(topic_name(listed.name)))
+        .with_topic_id(listed.topic.id())
+        .with_is_internal(topic_names::is_internal(listed.name))
+        .with_partitions(partitions.map(|it| partition_row(it, view, reachable_brokers)).collect())
+        .with_topic_authorized_operations(listed.authorized_operations)
 }
 
 fn partition_row(
@@ -346,45 +337,58 @@ fn partition_row(
     }
     let is_fully_available =
         replicas.len() == partition.replicas().len() && isr.len() == partition.isr().len();
-    let leader = partition.leader().filter(|id| reachable_brokers.get(*id).is_some());
-    let leader_is_registered =
-        || partition.leader().is_some_and(|id| view.image.broker(id).is_some());
-    let error = match leader {
-        Some(_) if is_fully_available => 0,
-        Some(_) => ResponseError::ReplicaNotAvailable.code(),
-        None if leader_is_registered() && view.version >= 6 => {
-            ResponseError::ListenerNotFound.code()
-        }
-        None => ResponseError::LeaderNotAvailable.code(),
+    let (leader, error) = match leader_for_caller(partition.leader(), view, reachable_brokers) {
+        (leader, 0) if !is_fully_available => (leader, ResponseError::ReplicaNotAvailable.code()),
+        leader_and_error => leader_and_error,
     };
     MetadataResponsePartition::default()
         .with_error_code(error)
         .with_partition_index(partition.index())
-        .with_leader_id(leader.unwrap_or(NO_BROKER))
+        .with_leader_id(leader)
         .with_leader_epoch(partition.leader_epoch())
         .with_replica_nodes(replicas)
         .with_isr_nodes(isr)
         .with_offline_replicas(offline_replicas(partition, view, reachable_brokers))
 }
 
-/// The replicas whose broker is unregistered, fenced or without a matching listener, or whose log directory
-/// failed (`KRaftMetadataCache.getOfflineReplicas`, 4.3.1).
+/// The leader and the error code that the caller gets for a partition with this leader.
+fn leader_for_caller(
+    leader: Option<BrokerId>,
+    view: &ReadContext<'_>,
+    reachable_brokers: &ReachableBrokers,
+) -> (BrokerId, i16) {
+    match leader {
+        Some(id) if reachable_brokers.get(id).is_some() => (id, 0),
+        Some(id) if view.image.broker(id).is_some() && view.version >= 6 => {
+            (NO_BROKER, ResponseError::ListenerNotFound.code())
+        }
+        _ => (NO_BROKER, ResponseError::LeaderNotAvailable.code()),
+    }
+}
+
+/// The replicas of this partition that are offline, in their order.
 pub(super) fn offline_replicas(
     partition: PartitionView<'_>,
     view: &ReadContext<'_>,
     reachable_brokers: &ReachableBrokers,
 ) -> Vec<BrokerId> {
-    let replicas = partition.replicas();
-    let directories = partition.directories();
-    let mut offline_ids = Vec::new();
-    for (id, directory) in replicas.iter().zip(directories.iter()) {
-        let is_dir_online =
-            view.image.broker(*id).is_some_and(|broker| is_online(broker, *directory));
-        if !is_dir_online || !reachable_brokers.is_live(*id) {
-            offline_ids.push(*id);
-        }
-    }
-    offline_ids
+    let (replicas, directories) = (partition.replicas(), partition.directories());
+    (replicas.iter().zip(directories.iter()))
+        .filter(|(id, directory)| is_replica_offline(**id, **directory, view, reachable_brokers))
+        .map(|(id, _)| *id)
+        .collect()
+}
+
+/// Whether the broker of a replica is unregistered, fenced or without a matching listener, or its log directory has
+/// failed (`KRaftMetadataCache.getOfflineReplicas`, 4.3.1).
+fn is_replica_offline(
+    id: BrokerId,
+    directory: Uuid,
+    view: &ReadContext<'_>,
+    reachable_brokers: &ReachableBrokers,
+) -> bool {
+    let is_dir_online = view.image.broker(id).is_some_and(|broker| is_online(broker, directory));
+    !is_dir_online || !reachable_brokers.is_live(id)
 }
 
 #[cfg(test)]

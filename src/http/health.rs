@@ -51,6 +51,11 @@ pub async fn is_ready(context: &HttpContext) -> bool {
     check_readiness(context).await.is_ok()
 }
 
+/// Why `GET /readyz` would fail, as a sentence.
+pub(crate) async fn unready_reason(context: &HttpContext) -> Option<String> {
+    check_readiness(context).await.err().map(|error| error.to_string())
+}
+
 async fn check_readiness(context: &HttpContext) -> Result<(), HttpError> {
     let unready = |text: String| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text);
     let state = context.current_state();

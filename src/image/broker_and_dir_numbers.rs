@@ -77,6 +77,11 @@ impl Interner {
         self.brokers[usize::from(number.0)].id
     }
 
+    /// The directories of this broker, in the order of their numbers.
+    pub(super) fn directories(&self, broker: BrokerNumber) -> impl Iterator<Item = Uuid> {
+        RESERVED.into_iter().chain(self.brokers[usize::from(broker.0)].directories.iter().copied())
+    }
+
     /// The directory with this number on this broker; both must be assigned.
     pub(super) fn directory(&self, broker: BrokerNumber, number: u8) -> Uuid {
         let number = usize::from(number);

@@ -112,6 +112,7 @@ impl PartitionRow {
         row
     }
 
+    #[inline]
     pub(super) fn is_wide(&self) -> bool {
         self.flags & WIDE != 0
     }
@@ -194,6 +195,7 @@ impl ReplicaPositions {
     }
 
     /// The positions, in order.
+    #[inline]
     pub(super) fn iter(self) -> impl Iterator<Item = u8> {
         (0..PACKED_MAX)
             .map(move |index| (self.0 >> (4 * index) & 0xf) as u8)

@@ -1,6 +1,8 @@
 //! Partitions by position: packed rows, a separate map of wide partitions, and an index of the positions for
 //! each broker. [`topics`](super::topics) maps topic and partition index to the position.
 
+use std::ops::Range;
+
 use imbl::OrdMap;
 use triomphe::Arc;
 
@@ -131,6 +133,16 @@ impl PartitionTable {
     /// The row at this position.
     pub(super) fn get(&self, slot: u32) -> Option<&PartitionRow> {
         self.rows.get(slot)
+    }
+
+    /// The rows at these positions, in slices that are consecutive in memory. Each must have a partition.
+    pub(super) fn row_slices(&self, slots: Range<u32>) -> impl Iterator<Item = &[PartitionRow]> {
+        self.rows.slices(slots)
+    }
+
+    /// The numbers that the rows use.
+    pub(super) fn interner(&self) -> &Interner {
+        &self.interner
     }
 
     /// Positions of all partitions, from `from` on.

@@ -14,6 +14,7 @@
 
 use std::cmp::Reverse;
 use std::collections::binary_heap::{BinaryHeap, PeekMut};
+use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU16, Ordering::Relaxed};
 
@@ -91,11 +92,27 @@ impl<T: VectorRow> PersistentVector<T> {
 
     /// The row at this position, unless it is vacant.
     pub(super) fn get(&self, slot: u32) -> Option<&T> {
+        self.rest_of_leaf(slot)?.first().filter(|row| !row.is_vacant())
+    }
+
+    /// The rows at these positions, leaf by leaf, so that the tree is searched once for each leaf. None may be vacant.
+    pub(super) fn slices(&self, mut slots: Range<u32>) -> impl Iterator<Item = &[T]> {
+        std::iter::from_fn(move || {
+            let rows = self.rest_of_leaf(slots.clone().next()?)?;
+            let rows = &rows[..rows.len().min(slots.len())];
+            slots.start += rows.len() as u32;
+            (!rows.is_empty()).then_some(rows)
+        })
+    }
+
+    /// The rows from this position to the end of its leaf.
+    #[inline]
+    fn rest_of_leaf(&self, slot: u32) -> Option<&[T]> {
         let index = slot as usize;
         let root = self.roots.get(index / PER_ROOT)?.as_ref()?;
         let node = root.children.get(index % PER_ROOT / PER_NODE)?.as_ref()?;
         let leaf = node.children.get(index % PER_NODE / ROWS_PER_LEAF)?.as_ref()?;
-        leaf.rows.get(index % ROWS_PER_LEAF).filter(|row| !row.is_vacant())
+        leaf.rows.get(index % ROWS_PER_LEAF..)
     }
 
     /// The row at this position for a change with this stamp; `None` if it is vacant or not assigned.

@@ -1,6 +1,8 @@
 //! Topics, and the position of each of their partitions. This file applies the records; other modules read
 //! through the [views](super::views).
 
+use std::ops::Range;
+
 use imbl::OrdMap;
 use triomphe::Arc;
 
@@ -244,12 +246,19 @@ impl TopicsImage {
 
     /// Positions of the topic's partitions, in the order of their indexes.
     pub(super) fn partition_slots(&self, topic: u32) -> impl Iterator<Item = u32> + use<'_> {
+        self.partition_runs(topic).flatten()
+    }
+
+    /// The same positions, as ranges.
+    pub(super) fn partition_runs(&self, topic: u32) -> impl Iterator<Item = Range<u32>> + use<'_> {
         let contiguous_row = self.rows.get(topic).filter(|row| !row.is_split());
         let contiguous_slots =
-            contiguous_row.map_or(0..0, |row| row.first_slot..row.first_slot + row.partition_count);
-        let runs = self.split_runs.get(&topic).into_iter().flat_map(|runs| runs.iter());
+            contiguous_row.map(|row| row.first_slot..row.first_slot + row.partition_count);
+        let split_runs = if contiguous_row.is_some() { None } else { self.split_runs.get(&topic) };
+        let runs = split_runs.map_or(&[][..], |runs| runs).iter();
         contiguous_slots
-            .chain(runs.flat_map(|run| run.first_slot..run.first_slot + run.partition_count))
+            .into_iter()
+            .chain(runs.map(|run| run.first_slot..run.first_slot + run.partition_count))
     }
 
     /// Works like `partition_slots`, but from the partition with this index on.

@@ -7,6 +7,7 @@ use std::ops::Deref;
 use crate::ids::{BrokerId, Epoch, Offset, PartitionIndex, Stamp, TopicId, Uuid};
 
 use super::Image;
+use super::numbered_partitions::NumberedPartition;
 use super::packed_rows::{PACKED_MAX, PartitionRow, RECOVERING, ReplicaPositions, TopicRow};
 use super::partition::Partition;
 use super::partition_table::PartitionTable;
@@ -58,6 +59,24 @@ impl<'a> TopicView<'a> {
             .partition_slots(self.slot)
             .filter_map(move |slot| PartitionView::from_slot(image, slot))
     }
+    /// Visits the same partitions until the first error. It is several times faster than the iterator.
+    #[inline]
+    pub(crate) fn try_for_each_partition<E>(
+        self,
+        mut visit: impl FnMut(PartitionView<'a>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let topics = &self.image.topics;
+        for run in topics.partition_runs(self.slot) {
+            let mut slot = run.start;
+            for rows in topics.partitions.row_slices(run) {
+                for row in rows {
+                    visit(PartitionView::from_row(self.image, slot, row))?;
+                    slot += 1;
+                }
+            }
+        }
+        Ok(())
+    }
     /// Works like `partitions`, but from this index on, without reading the earlier ones.
     pub fn partitions_from(
         self,
@@ -84,10 +103,18 @@ pub struct PartitionView<'a> {
 
 impl<'a> PartitionView<'a> {
     pub(super) fn from_slot(image: &'a Image, slot: u32) -> Option<Self> {
-        let row = image.topics.partitions.get(slot)?;
+        Some(Self::from_row(image, slot, image.topics.partitions.get(slot)?))
+    }
+    #[inline]
+    fn from_row(image: &'a Image, slot: u32, row: &'a PartitionRow) -> Self {
         let wide_partition =
             if row.is_wide() { image.topics.partitions.wide_partition(slot) } else { None };
-        Some(Self { image, slot, row, wide_partition })
+        Self { image, slot, row, wide_partition }
+    }
+    /// The partition with the numbers of its brokers; `None` if its lists do not fit into a row.
+    #[inline]
+    pub(crate) fn numbered(self) -> Option<NumberedPartition<'a>> {
+        (!self.row.is_wide()).then_some(NumberedPartition(self.row))
     }
     /// The image that it is part of.
     pub fn image(self) -> &'a Image {

@@ -11,7 +11,6 @@ use crate::feed::PublishedState;
 use crate::http::broker_configs::BrokerFileCache;
 use crate::rules::configs::broker_values::{ReportedFile, ReportedFiles};
 use crate::rules::policy::may_protect_topics;
-use crate::settings::Settings;
 
 /// How often the registrations are compared with the known files. [`BrokerFileCache`] asks each process once.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -19,10 +18,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// Runs until the node stops.
 pub(super) async fn report_broker_files(
     published: watch::Receiver<Arc<PublishedState>>,
-    settings: Arc<Settings>,
+    cache: BrokerFileCache,
     sender: watch::Sender<Arc<ReportedFiles>>,
 ) {
-    let cache = BrokerFileCache::new(&settings);
     loop {
         sleep(CHECK_INTERVAL).await;
         let state = published.borrow().clone();

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use crate::api::describe_configs::configs_applied_by_brokers;
 use crate::client::broker_client::BrokerConnector;
 use crate::feed::PublishedState;
-use crate::http::broker_configs::BrokerFileCache;
+use crate::http::broker_configs::BrokerFiles;
 use crate::ids::{BrokerId, ConfigResource};
 use crate::image::Image;
 use crate::observations::explanation::Explanation;
@@ -109,17 +109,16 @@ pub(crate) fn overridden_in_own_file(
     find_overridden(image, settings.node_id, file).iter().map(observation).collect()
 }
 
-/// Asks the running brokers for their files, and returns the overridden keys that put records at risk. Brokers that do not
-/// answer are left out.
-pub(crate) async fn overridden_in_broker_files(
+/// The overridden keys in these files that put records at risk. Brokers that have not answered are left out.
+pub(crate) fn overridden_in_broker_files(
     image: &Image,
-    settings: &Arc<Settings>,
+    settings: &Settings,
+    files: &BrokerFiles,
 ) -> Vec<(BrokerId, Explanation)> {
-    let files = BrokerFileCache::new(settings).wait_for_files(image).await;
     let login = if settings.yakt_moves_client_config.is_some() { LOGIN_OPTION } else { "" };
     let connection = format!("--bootstrap-server BROKER{login}");
     let mut found = Vec::new();
-    for (id, file) in &files {
+    for (id, file) in files {
         let Ok(file) = file else { continue };
         let overridden = find_overridden(image, *id, file.values().collect());
         let overridden = overridden.iter().filter(|setting| setting.weakens_durability());

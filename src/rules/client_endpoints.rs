@@ -9,8 +9,8 @@
 //!
 //! Clients refresh their metadata from brokers, which list only brokers. Most clients close the connection to a node
 //! that is no longer listed, even with a request under way. So a controller lists only brokers as well, and names one
-//! of them as the controller: it forwards what only the controller decides. While no broker runs, the active
-//! controller lists itself: with its advertised listener, or else with the address that the client connected to.
+//! of them as the controller: it forwards what only the controller decides. While no Kafka broker runs, a
+//! stand-in at a controller's address takes that place. Without one, the active controller lists itself: with its advertised listener, or else with the address that the client connected to.
 //! Wildcard addresses are never returned.
 //!
 //! Any controller can answer for a sessionless broker that has a controller's address. Some clients
@@ -19,8 +19,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::ids::{BrokerId, COMMAND_CLIENT_ID, Endpoint};
+use crate::ids::{BrokerId, COMMAND_CLIENT_ID, Endpoint, is_loopback};
 use crate::image::BrokerRegistration;
+use crate::records::BrokerEndpoint;
 use crate::rules::ReadContext;
 use crate::rules::stand_in_brokers::controller_at_address;
 use crate::settings::{Settings, listeners};
@@ -55,17 +56,20 @@ pub fn broker_node(view: &ReadContext<'_>, broker: &BrokerRegistration) -> Optio
         .clone()
         .find(|endpoint| endpoint.name == view.caller.listener)
         .or_else(|| end_points.clone().find(|endpoint| endpoint.security_protocol == protocol))
-        .or_else(|| end_points.clone().find(|endpoint| endpoint.security_protocol == PLAINTEXT))
-        // `yakt status` counts all brokers and leaders, and connects to none.
-        .or_else(|| {
-            end_points
-                .next()
-                .filter(|_| view.caller.client_id.as_deref() == Some(COMMAND_CLIENT_ID))
-        })?;
+        .or_else(|| end_points.clone().find(|endpoint| endpoint.security_protocol == PLAINTEXT));
+    let address_of = |endpoint: &BrokerEndpoint| (endpoint.host.clone(), endpoint.port);
+    let registered_address = match end_point {
+        Some(endpoint) => address_of(endpoint),
+        // `yakt status` counts all brokers and leaders, also those without an address, and connects to none.
+        None if view.caller.client_id.as_deref() == Some(COMMAND_CLIENT_ID) => {
+            end_points.next().map(address_of).unwrap_or_default()
+        }
+        None => return None,
+    };
     let may_be_down = view.image.is_sessionless(broker.id)
-        && controller_at_address(view, broker).is_some_and(|id| !is_known_to_run(view, id));
+        && controller_at_address(view, broker).is_some_and(|(id, _)| !is_known_to_run(view, id));
     let substitute = if may_be_down { own_address(view) } else { None };
-    let (host, port) = substitute.unwrap_or_else(|| (end_point.host.clone(), end_point.port));
+    let (host, port) = substitute.unwrap_or(registered_address);
     Some(AdvertisedNode {
         id: broker.id,
         host,
@@ -89,11 +93,20 @@ fn is_known_to_run(view: &ReadContext<'_>, controller: BrokerId) -> bool {
 
 /// The security protocol of the listener that the caller uses.
 fn caller_security_protocol(view: &ReadContext<'_>) -> i16 {
+    security_protocol(view, &view.caller.listener)
+}
+
+/// The security protocol of a listener of the controllers.
+fn security_protocol(view: &ReadContext<'_>, listener: &str) -> i16 {
     let Settings { listener_security_protocol_map: map, controller_listener_names, .. } =
         view.settings;
-    let protocol =
-        listeners::protocol_of(&view.caller.listener, map.as_ref(), controller_listener_names);
+    let protocol = listeners::protocol_of(listener, map.as_ref(), controller_listener_names);
     protocol.and_then(listeners::number_of).unwrap_or(PLAINTEXT)
+}
+
+/// What [`ReachableBrokers`] adds to the items of a read: it looks at every broker.
+pub(crate) fn broker_items(view: &ReadContext<'_>) -> usize {
+    view.image.brokers().len()
 }
 
 /// The brokers that the caller can reach, including fenced ones. Computed once for each response, because
@@ -121,9 +134,9 @@ impl ReachableBrokers {
 }
 
 /// The node that clients take for the controller: any running broker, as in a broker's response
-/// (`KRaftMetadataCache.getRandomAliveBrokerId`, 4.3.1). Without one it is the active controller. A broker that was
-/// registered over HTTP does not count, since it may not be a process that forwards requests, and neither does one
-/// without an endpoint of the caller's security protocol.
+/// (`KRaftMetadataCache.getRandomAliveBrokerId`, 4.3.1). A broker that was registered over HTTP does not count,
+/// since it may not be a process that forwards requests, and neither does one without an endpoint of the caller's security
+/// protocol. Without a running broker it is a stand-in at a controller's address, or else the active controller.
 pub fn controller_for_clients(
     view: &ReadContext<'_>,
     brokers: &ReachableBrokers,
@@ -139,10 +152,33 @@ pub fn controller_for_clients(
     };
     let running_nodes: Vec<_> = brokers.nodes().filter(is_running).collect();
     match running_nodes.len() {
-        0 => controller_node(view),
+        0 => stand_in_for_controller(view, brokers).or_else(|| controller_node(view)),
         1 => Some(running_nodes[0].clone()),
         count => Some(running_nodes[(view.random)().below(count)].clone()),
     }
+}
+
+/// An unfenced stand-in through which the caller reaches a controller, preferably the active one. A node that is added
+/// instead would count as a broker, for example when a program chooses its replication factor.
+fn stand_in_for_controller(
+    view: &ReadContext<'_>,
+    brokers: &ReachableBrokers,
+) -> Option<AdvertisedNode> {
+    let protocol = caller_security_protocol(view);
+    // A listener on all interfaces also has a loopback address, but not for a client on another host.
+    let is_local_caller =
+        view.caller.local_addr.is_none_or(|it| it.ip().to_canonical().is_loopback())
+            || own_address(view).is_some_and(|(host, _)| is_loopback(&host));
+    let stand_ins = brokers.nodes().filter_map(|node| {
+        let broker = view.image.broker(node.id).filter(|it| view.image.is_sessionless(it.id))?;
+        let (controller, listener) = controller_at_address(view, broker)?;
+        let is_usable = !node.fenced
+            && security_protocol(view, &listener.name) == protocol
+            && (is_local_caller || !is_loopback(&node.host));
+        is_usable.then_some((node, controller))
+    });
+    let nearest = stand_ins.min_by_key(|(_, controller)| view.quorum.leader != Some(*controller));
+    nearest.map(|(node, _)| node.clone())
 }
 
 /// The active controller, if one is known and has an address.

@@ -38,7 +38,7 @@ pub struct LeaderEligibility<'a> {
     should_ignore_plans: bool,
     /// The configuration layers below the topics, read when a first partition needs them.
     config_layers: OnceCell<ConfigLayers<'a>>,
-    /// Read when a first partition with a sessionless broker needs them.
+    /// Read when a first partition with a sessionless broker or an unclean election needs them.
     broker_histories: OnceCell<BrokerHistories>,
     /// The last topic, because consecutive partitions often belong to the same one.
     last_topic: Cell<Option<(TopicId, TopicElectionConfig)>>,
@@ -162,6 +162,9 @@ impl<'a> LeaderEligibility<'a> {
             ),
             is_stalled: &|broker| broker_reliability::is_metadata_stalled(self.ctx, broker),
             choose_leader: if has_choice { Some(&choose_leader) } else { None },
+            is_known_complete: &|leader| {
+                self.broker_histories().has_had_no_records(topic, partition, leader, self.ctx.image)
+            },
         };
         let acceptable = |broker| {
             self.chosen_broker.is_none_or(|chosen| chosen == broker)
@@ -203,13 +206,16 @@ impl<'a> LeaderEligibility<'a> {
         change: &mut PartitionChange<'_>,
         joining: &[BrokerId],
     ) {
-        let histories = || self.broker_histories.get_or_init(|| BrokerHistories::of(self.ctx));
         let has_sessionless_broker =
             change.replicas.iter().any(|id| self.ctx.image.is_sessionless(*id));
-        if has_sessionless_broker && histories().is_partition_empty(topic, change) {
+        if has_sessionless_broker && self.broker_histories().is_partition_empty(topic, change) {
             let partition = change.partition;
             stand_in_brokers::extend_isr(change, joining, |id| self.is_running(id, partition));
         }
+    }
+
+    fn broker_histories(&self) -> &BrokerHistories {
+        self.broker_histories.get_or_init(|| BrokerHistories::of(self.ctx))
     }
 
     /// The configuration of this topic for elections.

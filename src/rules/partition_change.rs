@@ -89,6 +89,8 @@ pub(super) struct AddedRules<'a> {
     /// Chooses the leader of this target state, given Kafka's choice, if no complete replica can lead. `None`: Kafka's
     /// choice applies.
     pub(super) choose_leader: Option<&'a LeaderChooser<'a>>,
+    /// Whether no record can exist that this new leader lacks, so that its election is not reported as unclean.
+    pub(super) is_known_complete: &'a dyn Fn(BrokerId) -> bool,
 }
 
 /// See [`AddedRules::choose_leader`].
@@ -142,6 +144,7 @@ impl<'a> PartitionChange<'a> {
             may_complete_reassignment: true,
             is_stalled: &|_| false,
             choose_leader: None,
+            is_known_complete: &|_| false,
         };
         self.record_with(ctx, &rules)
     }
@@ -184,6 +187,7 @@ impl<'a> PartitionChange<'a> {
             record.leader = raw_leader_id(election_result.leader);
             if election_result.is_unclean {
                 record.isr = Some(isr_of_one.to_vec());
+                is_intact |= election_result.leader.is_some_and(rules.is_known_complete);
                 // Kafka omits the field if it does not change. It is what marks and counts an unclean election, and a
                 // partition can be recovering before it has a leader.
                 if !is_intact && (!current_partition.recovering || rules.choose_leader.is_some()) {

@@ -5,6 +5,9 @@
 //! The controller then extends the ISR in the leader's place, in the record of the change that would
 //! start a copy: a reassignment, or the return of a broker. No periodic task does so, and therefore
 //! an ISR that a program has chosen stays.
+//!
+//! A Kafka broker that replaces a stand-in is elected as Kafka would elect it. That election is not reported as
+//! unclean if the partition has never had a leader that could store a record.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -12,25 +15,25 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use super::partition_change::PartitionChange;
 use super::{ReadContext, reassignment};
 use crate::ids::{BrokerId, Endpoint, Offset, Uuid, directory, is_loopback};
-use crate::image::{BrokerRegistration, TopicView};
+use crate::image::{BrokerRegistration, Image, Partition, TopicView};
 
-/// The controller that listens at the address of this broker.
-pub(crate) fn controller_at_address(
-    view: &ReadContext<'_>,
+/// The controller that listens at the address of this broker, and its listener there.
+pub(crate) fn controller_at_address<'a>(
+    view: &ReadContext<'a>,
     broker: &BrokerRegistration,
-) -> Option<BrokerId> {
+) -> Option<(BrokerId, &'a Endpoint)> {
     let [address] = &broker.end_points[..] else { return None };
-    let is_reached = |listener: &Endpoint| {
+    let is_reached = |listener: &&Endpoint| {
         listener.port == address.port
             && (is_same_host(&listener.host, &address.host)
                 || listener.is_wildcard() && is_loopback(&address.host))
     };
-    let voter = view.quorum.voters.iter().find(|voter| voter.endpoints.iter().any(is_reached));
+    let mut voters = view.quorum.voters.iter();
     let settings = view.settings;
     let mut own_listeners = settings.listeners.iter().chain(&settings.advertised_listeners);
-    voter
-        .map(|voter| voter.id)
-        .or_else(|| own_listeners.any(is_reached).then_some(settings.node_id))
+    voters
+        .find_map(|voter| Some((voter.id, voter.endpoints.iter().find(is_reached)?)))
+        .or_else(|| Some((settings.node_id, own_listeners.find(is_reached)?)))
 }
 
 /// Names are not resolved, because a decision does no I/O.
@@ -54,6 +57,9 @@ pub(super) struct BrokerHistories {
 struct BrokerHistory {
     /// The end of its last incarnation that was no stand-in; `Offset::MAX` while that is registered.
     had_process_until: Option<Offset>,
+    /// The end of the last such incarnation that has ended.
+    last_process_ended_at: Option<Offset>,
+    has_had_stand_in: bool,
     /// The log directories of the incarnations that were stand-ins.
     stand_in_directories: Vec<Uuid>,
 }
@@ -72,7 +78,10 @@ impl BrokerHistories {
                 && (broker.end_points.is_empty() || controller_at_address(view, broker).is_some());
             if is_stand_in {
                 history.stand_in_directories.extend(&broker.log_dirs);
+                history.has_had_stand_in = true;
             } else {
+                let ended_at = (end_offset != Offset::MAX).then_some(end_offset);
+                history.last_process_ended_at = history.last_process_ended_at.max(ended_at);
                 history.had_process_until = history.had_process_until.max(Some(end_offset));
             }
         }
@@ -99,6 +108,39 @@ impl BrokerHistories {
             };
             has_no_unknown_owner && history.had_process_until.is_none_or(|end| end < created_at)
         })
+    }
+
+    /// Whether `leader` is a process that lacks no record, because the partition has only had stand-ins, and the first
+    /// processes that have replaced them.
+    ///
+    /// Such a process has entered outside the ISR and the ELR. If it had led or copied since, it would be in one of them,
+    /// or another process would, until an unclean election of a stand-in, which leaves the partition recovering.
+    pub(super) fn has_had_no_records(
+        &self,
+        topic: TopicView<'_>,
+        partition: &Partition,
+        leader: BrokerId,
+        image: &Image,
+    ) -> bool {
+        let created_at = topic.stamp().offset;
+        // A change of `min.insync.replicas` clears the ELR, together with the last known leader.
+        let is_elr_intact = !partition.isr.is_empty() || !partition.last_known_elr.is_empty();
+        // Without ELR, every unclean restart of the last replica in sync makes the partition recovering.
+        let follows_unclean_election = partition.recovering && image.features().elr_enabled();
+        let has_no_records = |id: &BrokerId| {
+            let Some(history) = self.by_id.get(id) else { return false };
+            let has_process = history.had_process_until == Some(Offset::MAX);
+            let is_first_process = image.broker(*id).is_some_and(|it| it.epoch > created_at);
+            let may_have_led = partition.isr.contains(id) || partition.elr.contains(id);
+            history.has_had_stand_in
+                && history.last_process_ended_at.is_none_or(|end| end < created_at)
+                && (!has_process || is_first_process && (*id == leader || !may_have_led))
+        };
+        !image.is_sessionless(leader)
+            && self.complete_since < created_at
+            && is_elr_intact
+            && !follows_unclean_election
+            && partition.replicas.iter().all(has_no_records)
     }
 }
 

@@ -243,7 +243,7 @@ pub static TABLE: &[SupportedKey] = &[
     SupportedKey::number_key("default.replication.factor", 1..=SHORT_MAX, |settings, value| settings.default_replication_factor = value as i16,
         "default replication factor of a new topic"),
     SupportedKey::flag_key("auto.create.topics.enable", |settings, value| settings.auto_create_topics_enable = value,
-        "whether this node creates a missing topic that a client asks for, as a broker does"),
+        "whether this node creates a missing topic that a client asks for; without this key, that of the brokers decides"),
     SupportedKey::number_key("min.insync.replicas", 1..=INT_MAX, |settings, value| settings.min_insync_replicas = value as i32,
         "default of the topic configuration of that name"),
     SupportedKey::flag_key("unclean.leader.election.enable", |settings, value| settings.unclean_leader_election_enable = value,

@@ -2,6 +2,9 @@
 //! answered. It sends CreateTopics ([`auto_topic_creation`]) like any other write, with the client as the
 //! caller. For internal topics the caller is the node itself.
 //!
+//! The brokers' settings decide whether and how other topics are created ([`BrokerCreationSettings`]). They are requested
+//! when a client first names a missing topic, so no other read waits for a broker.
+//!
 //! Independent of the number of clients, a node requests each name only once at a time, and few names at
 //! once. Each client gets the response that the topic does not exist yet, as from a broker, and retries.
 
@@ -14,21 +17,115 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 use kafka_protocol::protocol::Encodable;
 
-use crate::api::{AnyReadRequest, auto_topic_creation, erase};
+use crate::api::auto_topic_creation::{self, BrokerCreationSettings};
+use crate::api::{AnyReadRequest, erase};
 use crate::controller::BoxedFuture;
 use crate::controller::kafka_request::KafkaRequest;
 use crate::feed::PublishedState;
 use crate::ids::ApiKey;
+use crate::image::Image;
 use crate::locks::lock;
-use crate::rules::{Caller, CallerKind, topic_names};
+use crate::rules::{Caller, CallerKind, ReadContext, topic_names};
+use crate::settings::Settings;
 
-use super::context::{WireContext, read_context};
+use super::context::WireContext;
 
 /// Most topics that this node creates at a time for its clients.
 const PENDING_TOPICS_MAX: usize = 1_000;
 
 /// How long a client waits for a topic before the response says that it does not exist yet.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Asks the running brokers for their settings.
+pub(crate) trait BrokerSettingsSource: Send + Sync {
+    /// What they have reported so far; `None` if none has. It starts the requests that are due.
+    fn known_settings(&self, image: &Image) -> Option<BrokerCreationSettings>;
+    /// Ends when the first request to each of them has ended, and at the latest after 2 s.
+    fn first_answers(&self, image: &Image) -> BoxedFuture<()>;
+}
+
+/// The missing topics of a read, as this node would create them by its own settings. It is empty if the caller may create
+/// none of them.
+pub(super) struct MissingTopics(Vec<CreatableTopic>);
+
+impl MissingTopics {
+    /// `None` if this read would create nothing, whoever sent it.
+    pub(super) fn find(request: &dyn AnyReadRequest, view: &ReadContext<'_>) -> Option<Self> {
+        let topics = request.topics_to_create(view);
+        // The brokers' settings also decide which error a caller without the permission gets.
+        let lacks_only_permission = || {
+            view.settings.authorizer_is_set
+                && !request
+                    .topics_to_create(&ReadContext { caller: &Caller::internal(), ..*view })
+                    .is_empty()
+        };
+        (!topics.is_empty() || lacks_only_permission()).then_some(Self(topics))
+    }
+}
+
+/// Creates the missing topics for the clients of this node.
+pub(super) struct TopicCreator {
+    pending_creations: Arc<PendingTopicCreations>,
+    /// `None`: this node's own settings decide.
+    broker_settings: Option<Arc<dyn BrokerSettingsSource>>,
+    /// This node's settings, as they apply while the brokers forbid automatic creation.
+    settings_without_creation: Arc<Settings>,
+}
+
+/// What has become of the missing topics of a read.
+pub(super) struct CreationResult {
+    /// Whether CreateTopics was sent.
+    pub(super) was_requested: bool,
+    /// The settings by which the read is answered, if they differ from this node's own.
+    pub(super) settings_for_response: Option<Arc<Settings>>,
+}
+
+impl TopicCreator {
+    pub(super) fn new(
+        settings: &Settings,
+        broker_settings: Option<Arc<dyn BrokerSettingsSource>>,
+    ) -> Self {
+        let settings_without_creation =
+            Arc::new(Settings { auto_create_topics_enable: false, ..settings.clone() });
+        Self { pending_creations: Arc::default(), broker_settings, settings_without_creation }
+    }
+
+    /// Creates those of these topics that the settings allow, and that no other request is creating.
+    pub(super) async fn create_topics(
+        &self,
+        MissingTopics(mut topics): MissingTopics,
+        context: &WireContext,
+        state: &PublishedState,
+        kafka_request: &KafkaRequest,
+    ) -> CreationResult {
+        let source = self.broker_settings.as_deref();
+        let source = source.filter(|_| auto_topic_creation::depends_on_brokers(&context.settings));
+        if let Some(source) = source
+            && topics.iter().any(|topic| !topic_names::is_internal(&topic.name))
+        {
+            source.first_answers(&state.image).await;
+        }
+        let mut settings_for_response = None;
+        // The brokers may have changed during the wait.
+        let newest_state = Arc::clone(&context.published.borrow());
+        if let Some(brokers) = source.and_then(|it| it.known_settings(&newest_state.image)) {
+            let brokers = brokers.without_keys_of(&context.settings);
+            brokers.apply_to(&mut topics);
+            settings_for_response =
+                (!brokers.is_enabled).then(|| Arc::clone(&self.settings_without_creation));
+        }
+        drop(newest_state);
+
+        let _guard = self.pending_creations.begin_creation(&mut topics);
+        let request = (!topics.is_empty()).then(|| create_topics_request(topics, kafka_request));
+        let Some((request, kafka_request)) = request.flatten() else {
+            return CreationResult { was_requested: false, settings_for_response };
+        };
+        let response = context.leader.write(kafka_request, erase(request));
+        let _ = tokio::time::timeout(WAIT_TIMEOUT, response).await;
+        CreationResult { was_requested: true, settings_for_response }
+    }
+}
 
 /// The names of the topics that are being created for clients of this node.
 #[derive(Default)]
@@ -56,33 +153,6 @@ impl Drop for TopicCreationGuard {
         self.names.iter().for_each(|name| {
             pending_names.remove(name);
         });
-    }
-}
-
-impl PendingTopicCreations {
-    /// Creates the topics that this read misses. `None` if there is nothing to wait for.
-    pub(super) fn create_missing_topics(
-        self: &Arc<Self>,
-        request: &dyn AnyReadRequest,
-        context: &WireContext,
-        published_state: &PublishedState,
-        kafka_request: &KafkaRequest,
-    ) -> Option<BoxedFuture<()>> {
-        let mut topics =
-            request.topics_to_create(&read_context(context, published_state, kafka_request));
-        if topics.is_empty() {
-            return None;
-        }
-        let guard = self.begin_creation(&mut topics);
-        if topics.is_empty() {
-            return None;
-        }
-        let (request, kafka_request) = create_topics_request(topics, kafka_request)?;
-        let response = context.leader.write(kafka_request, erase(request));
-        Some(Box::pin(async move {
-            let _ = tokio::time::timeout(WAIT_TIMEOUT, response).await;
-            drop(guard);
-        }))
     }
 }
 

@@ -13,7 +13,7 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::future::Future;
-use std::io;
+use std::io::{self, IoSlice};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -26,6 +26,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::yield_now;
 use tokio::time::{Sleep, sleep};
 
+use crate::api::{self, ApiHandler};
 use crate::metrics::CloseReason;
 use crate::security;
 use crate::sockets::ConnectionStream;
@@ -39,6 +40,7 @@ use super::dispatch::Dispatcher;
 use super::frame::{FrameBuffer, set_frame_length};
 use super::memory_budget::{RequesterKind, memory_class};
 use super::pending_request::PendingRequest;
+use super::read_turns::{ConnectionTurn, ROUND_ITEMS_MAX, request_items};
 use super::session::ClientSession;
 
 /// Most requests in flight on one connection.
@@ -49,9 +51,13 @@ pub const OUT_BYTES_MAX: usize = 64 * 1024;
 /// After this many bytes of responses, the task yields to others, because a socket can take megabytes at
 /// once.
 const BYTES_PER_POLL_MAX: usize = 256 * 1024;
+/// So many bytes of a response count as one item of a turn. One line sends about [`BYTES_PER_POLL_MAX`] in a round.
+const SENT_BYTES_PER_ITEM: usize = BYTES_PER_POLL_MAX / ROUND_ITEMS_MAX;
 /// A connection closes if it takes no byte of a fetch's records for this time, because other fetches need their memory.
 /// Brokers give up much earlier.
 const FETCH_STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// A longer request of a read is decoded only in its turn.
+const SHORT_REQUEST_BYTES_MAX: usize = 4 * 1024;
 /// Most bytes read at once.
 const READ_BYTES: usize = 64 * 1024;
 /// Each time that so many bytes of a request have arrived, the connection is not idle.
@@ -81,6 +87,10 @@ pub struct ConnectionTask {
     in_flight: VecDeque<PendingRequest>,
     /// The bytes to send before `write_buffer`: earlier output that ends with a header, and the large body of that response.
     large_response: Option<Chain<Bytes, Bytes>>,
+    /// Whether `large_response` is for a client, and is therefore sent in turns.
+    is_sent_in_turns: bool,
+    /// The turn for the next part of such a response, or for a long request.
+    turn: ConnectionTurn,
     /// Runs while `large_response` holds the records of a fetch.
     stall_timer: Option<Pin<Box<Sleep>>>,
     write_buffer: BytesMut,
@@ -113,6 +123,8 @@ impl ConnectionTask {
             read_buffer: FrameBuffer::default(),
             in_flight: VecDeque::new(),
             large_response: None,
+            is_sent_in_turns: false,
+            turn: ConnectionTurn::default(),
             stall_timer: None,
             write_buffer: BytesMut::new(),
             has_unflushed_bytes: false,
@@ -127,6 +139,7 @@ impl ConnectionTask {
     fn process_io(&mut self, cx: &mut Context<'_>) -> Result<(), CloseReason> {
         self.apply_command(cx)?;
         self.mute_future.take_if(|mute_future| mute_future.as_mut().poll(cx).is_ready());
+        self.turn.advance(cx);
         let mut sent_bytes = 0;
         loop {
             self.begin_requests(cx);
@@ -261,8 +274,8 @@ impl ConnectionTask {
                 authentication => authentication,
             };
             match may_begin {
-                Ok(true) => {}
-                Ok(false) => break,
+                Ok(true) if self.take_turn_for_request(cx) => {}
+                Ok(_) => break,
                 Err(reason) => {
                     self.stop_reading_with_error(reason);
                     break;
@@ -287,6 +300,21 @@ impl ConnectionTask {
         }
     }
 
+    /// Whether the next request may be decoded now. Only a long request of a read needs a turn for that.
+    fn take_turn_for_request(&mut self, cx: &mut Context<'_>) -> bool {
+        let is_read = || {
+            let api = self.read_buffer.key().and_then(api::find);
+            api.is_some_and(|api| matches!(api.kind, ApiHandler::Read(_)))
+        };
+        match self.read_buffer.complete_frame_len() {
+            Some(length) if length > SHORT_REQUEST_BYTES_MAX && is_read() => {
+                let turns = &self.dispatcher.reads.lines().long_requests;
+                self.turn.take(turns, request_items(length), cx)
+            }
+            _ => true,
+        }
+    }
+
     /// Reads nothing more because of what has arrived.
     fn stop_reading_with_error(&mut self, reason: CloseReason) {
         if reason == CloseReason::FrameLength && self.read_buffer.is_tls() {
@@ -306,10 +334,8 @@ impl ConnectionTask {
             && self.write_buffer.len() < OUT_BYTES_MAX
             && let Some(first_request) = self.in_flight.front_mut()
         {
-            let dispatcher = &self.dispatcher;
-            let begin_read = |request, call| dispatcher.reads.begin_read(request, call);
-            let fetch = |queued_fetch| dispatcher.begin_fetch(&self.session, queued_fetch);
-            let Poll::Ready(mut outcome) = first_request.poll(begin_read, fetch, cx) else {
+            let Poll::Ready(mut outcome) = first_request.poll(&self.dispatcher, &self.session, cx)
+            else {
                 self.in_flight.iter_mut().skip(1).for_each(|request| request.poll_ahead(cx));
                 break;
             };
@@ -341,6 +367,7 @@ impl ConnectionTask {
                     let following_bytes = body.len().saturating_add(tail.len());
                     set_frame_length(&mut self.write_buffer, response_start, following_bytes);
                     self.large_response = Some(self.write_buffer.split().freeze().chain(body));
+                    self.is_sent_in_turns = requester == RequesterKind::Client;
                     self.write_buffer.extend_from_slice(&tail);
                     // Only the records of a fetch have a tail.
                     self.stall_timer =
@@ -358,7 +385,7 @@ impl ConnectionTask {
             }
         }
         if self.large_response.is_some() || self.write_buffer.len() >= OUT_BYTES_MAX {
-            // A request may have its turn in a queue of large reads. Other clients wait until it is polled.
+            // A request may have its turn in a line of reads. Other clients wait until it is polled.
             self.in_flight.iter_mut().for_each(|request| request.poll_ahead(cx));
         }
         if self.in_flight.is_empty() {
@@ -413,12 +440,23 @@ impl ConnectionTask {
     fn write_to_socket(&mut self, cx: &mut Context<'_>) -> Result<usize, CloseReason> {
         let mut written_bytes = 0;
         while self.unsent_bytes() > 0 {
-            let bytes = match self.large_response.as_ref().map(Buf::chunk) {
+            let write_result = match &self.large_response {
+                None => pin!(&mut self.stream).poll_write(cx, &self.write_buffer),
                 Some(_) if written_bytes >= BYTES_PER_POLL_MAX => return Ok(written_bytes),
-                Some(chunk) => chunk.get(..BYTES_PER_POLL_MAX).unwrap_or(chunk),
-                None => &self.write_buffer,
+                Some(response) => {
+                    let (head, body) = (response.first_ref(), response.last_ref());
+                    let part = body.get(..BYTES_PER_POLL_MAX).unwrap_or(body);
+                    let turns = &self.dispatcher.reads.lines().long_responses;
+                    if self.is_sent_in_turns
+                        && !self.turn.take(turns, part.len() / SENT_BYTES_PER_ITEM, cx)
+                    {
+                        return Ok(written_bytes);
+                    }
+                    let parts = [IoSlice::new(head), IoSlice::new(part)];
+                    pin!(&mut self.stream).poll_write_vectored(cx, &parts)
+                }
             };
-            match pin!(&mut self.stream).poll_write(cx, bytes) {
+            match write_result {
                 Poll::Ready(Ok(sent_bytes)) if sent_bytes > 0 => {
                     match &mut self.large_response {
                         Some(response) => response.advance(sent_bytes),
@@ -448,10 +486,11 @@ impl ConnectionTask {
         Ok(written_bytes)
     }
 
-    /// Reads once if there is capacity. Returns whether anything was read.
+    /// Reads once if there is capacity, and no complete request waits. Returns whether anything was read.
     fn read_from_socket(&mut self, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
         if self.close_reason.is_some()
             || self.mute_future.is_some()
+            || self.read_buffer.has_frame()
             || self.in_flight.len() >= IN_FLIGHT_MAX
             || self.unsent_bytes() >= OUT_BYTES_MAX
         {

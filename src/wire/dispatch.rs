@@ -20,6 +20,7 @@ use crate::security::ConnectionSecurity;
 
 use super::authorization;
 use super::authorize_controller_requests::ControllerAccess;
+use super::auto_create_missing_topics::BrokerSettingsSource;
 use super::broker_watch::BrokerWatch;
 use super::classify_request;
 use super::classify_request::{ParsedRequest, RequestTarget};
@@ -62,12 +63,21 @@ pub struct Dispatcher {
 impl Dispatcher {
     /// A dispatcher with these interfaces and a new memory budget.
     pub fn new(context: WireContext, security: ConnectionSecurity) -> Self {
+        Self::with_broker_settings(context, security, None)
+    }
+
+    /// Works like `new`, with a source of the brokers' settings for the automatic creation of topics.
+    pub(super) fn with_broker_settings(
+        context: WireContext,
+        security: ConnectionSecurity,
+        broker_settings: Option<Arc<dyn BrokerSettingsSource>>,
+    ) -> Self {
         let context = authorization::with_authorization(context);
         let frame_bytes_max = usize::try_from(context.settings.socket_request_max_bytes);
         let budget = MemoryBudget::of(BIG_BYTES_MAX);
         let logins = pre_auth_responses::sasl_shared_state(&context);
         Self {
-            reads: ReadHandler::new(context.clone()),
+            reads: ReadHandler::new(context.clone(), broker_settings),
             broker_watch: context
                 .settings
                 .yakt_crash_detection_enable
@@ -184,13 +194,19 @@ impl Dispatcher {
                     on_shutdown: ShutdownPolicy::WaitFor,
                 }
             }
-            ApiHandler::Quorum => RequestStage::Serve {
-                handler: Arc::clone(&self.context.leader.quorum),
-                kafka_request,
-            },
+            ApiHandler::Quorum => RequestStage::Quorum(kafka_request),
             // Envelope is the only such API, and it was unwrapped before.
             ApiHandler::Session => return Err(CloseReason::UnsupportedVersion),
         })
+    }
+
+    /// Passes a request about the quorum to its handler. Only DescribeQuorum is a read, which needs a turn.
+    pub(super) fn begin_quorum_request(&self, kafka_request: KafkaRequest) -> RequestStage {
+        if kafka_request.api == ApiKey::DescribeQuorum {
+            self.reads.begin_quorum_description(kafka_request)
+        } else {
+            RequestStage::from_handler(&*self.context.leader.quorum, kafka_request)
+        }
     }
 
     /// Authorizes a Fetch or FetchSnapshot and passes it to `feed`.

@@ -59,9 +59,13 @@ impl FrameBuffer {
 
     /// Whether the next frame has arrived completely.
     pub(super) fn has_frame(&self) -> bool {
-        self.bytes.split_first_chunk().is_some_and(|(prefix, rest)| {
-            usize::try_from(i32::from_be_bytes(*prefix)).is_ok_and(|length| length <= rest.len())
-        })
+        self.complete_frame_len().is_some()
+    }
+
+    /// The length of the next frame, if it has arrived completely.
+    pub(super) fn complete_frame_len(&self) -> Option<usize> {
+        let (prefix, rest) = self.bytes.split_first_chunk()?;
+        usize::try_from(i32::from_be_bytes(*prefix)).ok().filter(|length| *length <= rest.len())
     }
 
     /// Whether the received bytes begin a TLS connection: a handshake record, of any version.

@@ -45,6 +45,11 @@ impl BoundListener {
         let address = format!("{name}://{}", join(host, *port));
         Ok(Self { name: name.clone(), port: BoundPort::take(address, host, *port).await? })
     }
+
+    /// The number of its port.
+    pub(crate) fn port(&self) -> io::Result<u16> {
+        self.port.number()
+    }
 }
 
 /// One listening socket.

@@ -1,10 +1,14 @@
 //! The memory budget for requests and large responses, shared by all connections, so that many of them
 //! together cannot exhaust the memory of the node.
 //!
-//! No request waits for memory: its connection is closed. Clients leave a reserve for brokers, and both leave one for Raft.
+//! A request that gets no memory closes its connection. Only the creation of large responses slows down before that
+//! ([`MemoryBudget::wait_while_short`]). Clients leave a reserve for brokers, and both leave one for Raft.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
 
 use crate::api::{self, SupportedApi};
 use crate::controller::forwarded_request_codec::CALL_KEY;
@@ -23,6 +27,9 @@ pub const SMALL_BYTES_MAX: usize = 64 * 1024;
 const NODE_RESERVE_DIVISOR: usize = 4;
 /// This fraction of that reserve (a half) is for Raft's requests alone: four frames of the largest size.
 const RAFT_RESERVE_DIVISOR: usize = 2;
+
+/// How often a response that waits for memory looks at the budget.
+const SHORTAGE_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The kind of sender that needs memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,15 +73,32 @@ pub struct MemoryBudget {
     available_bytes: AtomicUsize,
     /// With at most this much left, clients get nothing.
     node_reserve_bytes: usize,
+    /// With less than this left, memory is short: half of what clients may take is in use.
+    shortage_bytes: usize,
 }
 
 impl MemoryBudget {
     /// With so many bytes for all connections together.
     pub fn of(bytes: usize) -> Arc<Self> {
+        let node_reserve_bytes = bytes / NODE_RESERVE_DIVISOR;
         Arc::new(Self {
             available_bytes: AtomicUsize::new(bytes),
-            node_reserve_bytes: bytes / NODE_RESERVE_DIVISOR,
+            node_reserve_bytes,
+            shortage_bytes: bytes.midpoint(node_reserve_bytes),
         })
+    }
+
+    /// Waits until clients have taken enough of their responses, but at most for this time.
+    pub(super) async fn wait_while_short(&self, wait_max: Duration) {
+        let is_short = || self.available_bytes.load(Ordering::Acquire) < self.shortage_bytes;
+        let end_of_shortage = async {
+            while is_short() {
+                sleep(SHORTAGE_CHECK_INTERVAL).await;
+            }
+        };
+        if is_short() {
+            let _ = timeout(wait_max, end_of_shortage).await;
+        }
     }
 }
 
@@ -195,6 +219,26 @@ mod tests {
         assert!(!other_client.take(SMALL_BYTES_MAX + 1, RequesterKind::Client));
         assert!(other_client.take(SMALL_BYTES_MAX, RequesterKind::Client), "little is free");
         assert!(node.take(100_000, RequesterKind::Node));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn wait_for_memory_ends_with_the_shortage_or_its_time_limit() {
+        let budget = MemoryBudget::of(800_000);
+        let waited_ms = async || {
+            let start = tokio::time::Instant::now();
+            budget.wait_while_short(Duration::from_millis(100)).await;
+            start.elapsed().as_millis()
+        };
+        let mut client = MemoryReservation::none(&budget);
+        assert!(client.take(300_000, RequesterKind::Client));
+        assert_eq!(waited_ms().await, 0);
+        assert!(client.take(1, RequesterKind::Client));
+        assert_eq!(waited_ms().await, 100);
+        let read_response = async {
+            sleep(Duration::from_millis(30)).await;
+            drop(client);
+        };
+        assert!((30..=31).contains(&tokio::join!(waited_ms(), read_response).0));
     }
 
     #[test]

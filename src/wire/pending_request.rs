@@ -4,7 +4,6 @@
 //! can read their own writes. Writes and forwarded requests run meanwhile.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -22,10 +21,12 @@ use crate::metrics::{CloseReason, Metrics};
 use crate::refusal::Refusal;
 use crate::time_and_random::Ticks;
 
+use super::dispatch::Dispatcher;
 use super::envelope;
 use super::frame::{ResponseFrameHeader, put_frame};
 use super::metadata_fetch::SplitResponse;
 use super::outcome::RequestOutcome;
+use super::session::ClientSession;
 
 /// A request in flight.
 pub struct PendingRequest {
@@ -61,8 +62,8 @@ pub(super) enum RequestStage {
     Read { request: Box<dyn AnyReadRequest>, kafka_request: KafkaRequest },
     /// A Fetch or FetchSnapshot, to be authorized and served when the earlier requests are answered.
     Fetch(QueuedFetch),
-    /// To be passed to its handler when the earlier requests are answered.
-    Serve { handler: Arc<dyn AsyncApiHandler>, kafka_request: KafkaRequest },
+    /// A request about the quorum, to be passed to its handler when the earlier requests are answered.
+    Quorum(KafkaRequest),
     /// Waits for the controller.
     Write(oneshot::Receiver<RequestResult>),
     /// Runs asynchronously.
@@ -110,22 +111,24 @@ pub(super) enum ResponseWrapper {
 }
 
 impl PendingRequest {
-    /// Polls the first request of the queue, and returns its end if it has finished. `begin_read` answers reads,
-    /// and `fetch` begins a Fetch or FetchSnapshot.
+    /// Polls the first request of the queue, and returns its end if it has finished.
     pub(super) fn poll(
         &mut self,
-        begin_read: impl Fn(Box<dyn AnyReadRequest>, KafkaRequest) -> RequestStage,
-        fetch: impl Fn(QueuedFetch) -> RequestStage,
+        dispatcher: &Dispatcher,
+        session: &ClientSession,
         cx: &mut Context<'_>,
     ) -> Poll<RequestOutcome> {
         loop {
             match std::mem::replace(&mut self.stage, RequestStage::Taken) {
                 RequestStage::Read { request, kafka_request } => {
-                    self.stage = begin_read(request, kafka_request)
+                    self.stage =
+                        dispatcher.reads.begin_read(request, kafka_request, &dispatcher.budget)
                 }
-                RequestStage::Fetch(queued_fetch) => self.stage = fetch(queued_fetch),
-                RequestStage::Serve { handler, kafka_request } => {
-                    self.stage = RequestStage::from_handler(&*handler, kafka_request)
+                RequestStage::Fetch(queued_fetch) => {
+                    self.stage = dispatcher.begin_fetch(session, queued_fetch)
+                }
+                RequestStage::Quorum(kafka_request) => {
+                    self.stage = dispatcher.begin_quorum_request(kafka_request)
                 }
                 RequestStage::Write(mut reply) => match reply.poll_unpin(cx) {
                     Poll::Ready(Ok(RequestResult { result, offset, times })) => {
@@ -174,7 +177,7 @@ impl PendingRequest {
         if matches!(
             self.stage,
             RequestStage::Fetch(_)
-                | RequestStage::Serve { .. }
+                | RequestStage::Quorum(_)
                 | RequestStage::Async { on_shutdown: ShutdownPolicy::Cancel, .. }
         ) {
             self.stage = RequestStage::Done(RequestOutcome::Close(CloseReason::Stopping));

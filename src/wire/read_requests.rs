@@ -1,4 +1,7 @@
 //! Reads: answered from the published state of this node, without delaying other requests.
+//!
+//! A read takes two turns (`read_turns.rs`). The first one, by the size of its request, finds the size of the response and
+//! the missing topics. The second one, by the size of the response, creates the response.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -8,16 +11,20 @@ use tokio::sync::Semaphore;
 
 use crate::api::AnyReadRequest;
 use crate::controller::kafka_request::KafkaRequest;
-use crate::controller::large_reads::{LargeReadQueue, RUNNING_READS_MAX, SMALL_READ_ITEMS_MAX};
+use crate::controller::large_reads::{RUNNING_READS_MAX, SMALL_READ_ITEMS_MAX};
 use crate::feed::PublishedState;
 use crate::ids::ApiKey;
 use crate::metrics::CloseReason;
+use crate::settings::Settings;
 
 use super::authorization;
-use super::auto_create_missing_topics::PendingTopicCreations;
+use super::auto_create_missing_topics::{BrokerSettingsSource, MissingTopics, TopicCreator};
+use super::connection::OUT_BYTES_MAX;
 use super::context::{WireContext, read_context};
+use super::memory_budget::MemoryBudget;
 use super::outcome::RequestOutcome;
 use super::pending_request::{RequestStage, ShutdownPolicy};
+use super::read_turns::{ReadLine, ReadLines, request_items};
 
 /// The first requests of clients. They wait for a cluster that is about to start.
 const BOOTSTRAP_APIS: [ApiKey; 2] = [ApiKey::Metadata, ApiKey::DescribeCluster];
@@ -25,10 +32,15 @@ const BOOTSTRAP_APIS: [ApiKey; 2] = [ApiKey::Metadata, ApiKey::DescribeCluster];
 /// How long they wait for a leader and the first feature levels.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// While unsent responses make memory short, a large response waits at most this long for each of its items. A thread
+/// creates responses faster than a network sends them, and those beyond the budget would close their connections. With this
+/// wait it creates about 40 MB a second, so clients that never read slow the others down, and do not stop them.
+const MEMORY_WAIT_PER_ITEM: Duration = Duration::from_micros(1);
+
 const _: () = assert!(crate::api::COUNTED_ITEMS_MAX > SMALL_READ_ITEMS_MAX);
 
-/// Responses that may contain more topics and partitions than this are created in a [`LargeReadQueue`], because
-/// a busy worker would delay brokers, other controllers and elections.
+/// Responses that may contain more topics and partitions than this are created in the queue of the largest reads. Smaller
+/// ones never wait for that queue.
 pub const READ_AT_ONCE_PARTITIONS_MAX: usize = SMALL_READ_ITEMS_MAX;
 
 /// Most such responses that are created at a time.
@@ -36,88 +48,190 @@ pub const READS_ASIDE_MAX: usize = RUNNING_READS_MAX;
 
 /// Answers the reads of all connections.
 pub struct ReadHandler {
-    context: WireContext,
-    large_reads: LargeReadQueue,
-    /// The permits of that queue.
+    shared: Arc<SharedReadState>,
+    /// The permits of the queue of the largest reads.
     pub aside: Arc<Semaphore>,
-    /// The topics that are being created for clients.
-    pending_creations: Arc<PendingTopicCreations>,
+}
+
+struct SharedReadState {
+    context: WireContext,
+    lines: ReadLines,
+    topic_creator: TopicCreator,
+}
+
+/// A read that is authorized.
+struct Read {
+    shared: Arc<SharedReadState>,
+    request: Box<dyn AnyReadRequest>,
+    kafka_request: KafkaRequest,
+}
+
+/// What the first turn of a read has found in `state`.
+struct ExaminedRead {
+    read: Read,
+    state: Arc<PublishedState>,
+    response_items: usize,
+    missing_topics: Option<MissingTopics>,
 }
 
 impl ReadHandler {
-    pub(super) fn new(context: WireContext) -> Self {
-        let large_reads = LargeReadQueue::new("kafka-reads");
-        Self {
-            context,
-            aside: large_reads.permits(),
-            large_reads,
-            pending_creations: Arc::default(),
-        }
+    pub(super) fn new(
+        context: WireContext,
+        broker_settings: Option<Arc<dyn BrokerSettingsSource>>,
+    ) -> Self {
+        let lines = ReadLines::new();
+        let aside = lines.large_reads.permits();
+        let topic_creator = TopicCreator::new(&context.settings, broker_settings);
+        Self { shared: Arc::new(SharedReadState { context, lines, topic_creator }), aside }
     }
 
-    /// Answers a read, at once or after what it must wait for.
+    /// The lines in which reads wait for their turns.
+    pub(super) fn lines(&self) -> &ReadLines {
+        &self.shared.lines
+    }
+
+    /// Answers a read in its turn.
     pub(super) fn begin_read(
         &self,
         request: Box<dyn AnyReadRequest>,
         kafka_request: KafkaRequest,
+        budget: &Arc<MemoryBudget>,
     ) -> RequestStage {
-        let published_state = Arc::clone(&self.context.published.borrow());
-        if kafka_request.api != ApiKey::ApiVersions && is_removed_from_quorum(&published_state) {
+        let context = &self.shared.context;
+        if kafka_request.api != ApiKey::ApiVersions
+            && is_removed_from_quorum(&context.published.borrow())
+        {
             return RequestStage::Done(RequestOutcome::Close(CloseReason::NotNow));
         }
         if let Some(outcome) =
-            authorization::authorize_request(&self.context, &kafka_request).rejection_outcome()
+            authorization::authorize_request(context, &kafka_request).rejection_outcome()
         {
             return RequestStage::Done(outcome);
         }
-        let is_large = request.max_items_in_response(&read_context(
-            &self.context,
-            &published_state,
-            &kafka_request,
-        )) > READ_AT_ONCE_PARTITIONS_MAX;
-        let has_leader = published_state.quorum.leader.is_some();
-        let must_wait =
-            !is_initialized(&published_state) && BOOTSTRAP_APIS.contains(&kafka_request.api);
-        let creation = has_leader.then(|| {
-            self.pending_creations.create_missing_topics(
-                &*request,
-                &self.context,
-                &published_state,
-                &kafka_request,
-            )
-        });
-        let creation = creation.flatten();
-        if !must_wait && !is_large && creation.is_none() {
-            return RequestStage::Done(read_immediately(
-                &self.context,
-                None,
-                &*request,
-                &kafka_request,
-            ));
-        }
-        // A broker also responds that the topic does not exist yet. A client that learns of it before the brokers do
-        // asks one of them next, and librdkafka before 2.10 then fails its messages.
-        let state_before_creation = (creation.is_some() && kafka_request.api == ApiKey::Metadata)
-            .then_some(published_state);
-        let context = self.context.clone();
-        let large_reads = self.large_reads.clone();
+        let read = Read { shared: Arc::clone(&self.shared), request, kafka_request };
+        let budget = Arc::clone(budget);
         let response = async move {
-            if must_wait {
-                let mut state_receiver = context.published.clone();
-                let initialization = state_receiver.wait_for(|state| is_initialized(state));
-                let _ = tokio::time::timeout(LEADER_TIMEOUT, initialization).await;
-            }
-            if let Some(creation) = creation {
-                creation.await;
-            }
-            if is_large {
-                read_via_queue(large_reads, context, state_before_creation, request, kafka_request)
-                    .await
-            } else {
-                read_immediately(&context, state_before_creation, &*request, &kafka_request)
-            }
+            read.answer_in_turn(&budget).await.unwrap_or(RequestOutcome::Close(CloseReason::Failed))
         };
         RequestStage::Async { response: Box::pin(response), on_shutdown: ShutdownPolicy::Cancel }
+    }
+
+    /// Passes a DescribeQuorum request to its handler in its turn. The response has a row for each broker. It can also have
+    /// the health, for which the handler looks at the partitions of a small cluster on the worker.
+    pub(super) fn begin_quorum_description(&self, kafka_request: KafkaRequest) -> RequestStage {
+        let shared = Arc::clone(&self.shared);
+        let response = async move {
+            let items = {
+                let image = &shared.context.published.borrow().image;
+                image
+                    .counts()
+                    .partitions
+                    .min(SMALL_READ_ITEMS_MAX)
+                    .saturating_add(image.brokers().len())
+            };
+            shared.lines.wait_on_workers(items).await;
+            RequestOutcome::from(shared.context.leader.quorum.serve(kafka_request).await)
+        };
+        RequestStage::Async { response: Box::pin(response), on_shutdown: ShutdownPolicy::Cancel }
+    }
+}
+
+impl Read {
+    /// `None` after a panic on the thread of a queue.
+    async fn answer_in_turn(self, budget: &MemoryBudget) -> Option<RequestOutcome> {
+        let shared = Arc::clone(&self.shared);
+        let SharedReadState { context, lines, topic_creator } = &*shared;
+        if BOOTSTRAP_APIS.contains(&self.kafka_request.api)
+            && !is_initialized(&context.published.borrow())
+        {
+            Box::pin(wait_for_initialization(context)).await;
+        }
+
+        let request_items = request_items(self.kafka_request.body.len());
+        let ExaminedRead { read, state, response_items, missing_topics } =
+            match lines.line_for(request_items) {
+                ReadLine::OnWorkers(turns) => {
+                    turns.take(request_items).await;
+                    self.examine()?
+                }
+                ReadLine::OnThread(queue) => queue.run(|| self.examine()).await.ok()??,
+            };
+
+        let (mut state_before_creation, mut settings) = (None, None);
+        if let Some(missing_topics) = missing_topics {
+            // Collecting the settings of the brokers takes a step for each of them.
+            lines.wait_on_workers(state.image.brokers().len()).await;
+            let creation =
+                topic_creator.create_topics(missing_topics, context, &state, &read.kafka_request);
+            let creation = Box::pin(creation).await;
+            settings = creation.settings_for_response;
+            // A broker also responds that the topic does not exist yet. A client that learns of it before the brokers do
+            // asks one of them next, and librdkafka before 2.10 then fails its messages.
+            let hides_creation =
+                creation.was_requested && read.kafka_request.api == ApiKey::Metadata;
+            state_before_creation = hides_creation.then_some(state);
+        } else {
+            // A read that waits must not keep an old image in memory.
+            drop(state);
+        }
+
+        // Most responses repeat the elements of their request.
+        let items = response_items.max(request_items);
+        let version = read.kafka_request.version;
+        let respond = move || read.respond(state_before_creation, settings.as_deref());
+        match lines.line_for(items) {
+            ReadLine::OnWorkers(turns) => {
+                turns.take(items).await;
+                Some(respond())
+            }
+            ReadLine::OnThread(queue) => {
+                let wait_max = MEMORY_WAIT_PER_ITEM.saturating_mul(items.try_into().ok()?);
+                let memory = budget.wait_while_short(wait_max);
+                let outcome = queue.run_after(memory, move || respond().into_encoded(version));
+                Some(match outcome.await.ok()? {
+                    RequestOutcome::Body(body) if body.len() > OUT_BYTES_MAX => {
+                        RequestOutcome::Body(queue.free_after_use(body))
+                    }
+                    outcome => outcome,
+                })
+            }
+        }
+    }
+
+    /// Looks at the newest state. `None` after a panic.
+    fn examine(self) -> Option<ExaminedRead> {
+        let context = &self.shared.context;
+        let state = Arc::clone(&context.published.borrow());
+        let view = read_context(context, &state, &self.kafka_request);
+        let (response_items, missing_topics) = self.catch_panic(|| {
+            let has_leader = state.quorum.leader.is_some();
+            let missing_topics = has_leader.then(|| MissingTopics::find(&*self.request, &view));
+            (self.request.max_items_in_response(&view), missing_topics.flatten())
+        })?;
+        Some(ExaminedRead { read: self, state, response_items, missing_topics })
+    }
+
+    /// Responds from `state`, or else from the newest state; with `settings`, or else with those of this node.
+    fn respond(
+        &self,
+        state: Option<Arc<PublishedState>>,
+        settings: Option<&Settings>,
+    ) -> RequestOutcome {
+        if !self.request.expects_answer() {
+            return RequestOutcome::Close(CloseReason::NoAnswerWanted);
+        }
+        let context = &self.shared.context;
+        let state = state.unwrap_or_else(|| Arc::clone(&context.published.borrow()));
+        let mut view = read_context(context, &state, &self.kafka_request);
+        view.settings = settings.unwrap_or(view.settings);
+        let response = self.catch_panic(|| self.request.answer(&view));
+        response.map_or(RequestOutcome::Close(CloseReason::Failed), RequestOutcome::Answer)
+    }
+
+    fn catch_panic<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
+        let KafkaRequest { api, version, .. } = self.kafka_request;
+        let result = catch_unwind(AssertUnwindSafe(work));
+        result.inspect_err(|_| tracing::error!(?api, version, "an answer panicked")).ok()
     }
 }
 
@@ -134,43 +248,8 @@ fn is_initialized(published_state: &PublishedState) -> bool {
         && published_state.image.features().metadata_version().is_some()
 }
 
-/// Creates and encodes the response on the thread of this queue.
-async fn read_via_queue(
-    queue: LargeReadQueue,
-    context: WireContext,
-    state: Option<Arc<PublishedState>>,
-    request: Box<dyn AnyReadRequest>,
-    kafka_request: KafkaRequest,
-) -> RequestOutcome {
-    let read_and_encode = move || {
-        read_immediately(&context, state, &*request, &kafka_request)
-            .into_encoded(kafka_request.version)
-    };
-    match queue.run(read_and_encode).await {
-        Ok(RequestOutcome::Body(body)) => RequestOutcome::Body(queue.free_after_use(body)),
-        Ok(outcome) => outcome,
-        Err(_) => RequestOutcome::Close(CloseReason::Failed),
-    }
-}
-
-/// Responds from `state`, or else from the newest state.
-fn read_immediately(
-    context: &WireContext,
-    state: Option<Arc<PublishedState>>,
-    request: &dyn AnyReadRequest,
-    kafka_request: &KafkaRequest,
-) -> RequestOutcome {
-    let published_state = state.unwrap_or_else(|| Arc::clone(&context.published.borrow()));
-    let view = read_context(context, &published_state, kafka_request);
-    let result = catch_unwind(AssertUnwindSafe(|| {
-        if request.expects_answer() {
-            RequestOutcome::Answer(request.answer(&view))
-        } else {
-            RequestOutcome::Close(CloseReason::NoAnswerWanted)
-        }
-    }));
-    result.unwrap_or_else(|_| {
-        tracing::error!(api = ?kafka_request.api, version = kafka_request.version, "an answer panicked");
-        RequestOutcome::Close(CloseReason::Failed)
-    })
+async fn wait_for_initialization(context: &WireContext) {
+    let mut state_receiver = context.published.clone();
+    let initialization = state_receiver.wait_for(|state| is_initialized(state));
+    let _ = tokio::time::timeout(LEADER_TIMEOUT, initialization).await;
 }

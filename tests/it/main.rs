@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on may panic")]
 
 mod audit_trail;
+mod auto_creation;
 mod backup;
 mod bad_brokers;
 mod binary;
@@ -57,6 +58,7 @@ mod partition_transitions;
 mod handwritten_input;
 mod version;
 mod wire;
+mod without_kafka;
 
 use testkit::ports;
 use yakt::format::initial_feature_levels::InitialFeatureLevels;

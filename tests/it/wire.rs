@@ -4,6 +4,7 @@ mod apis;
 mod bad_input;
 mod many_connections;
 mod many_downloads;
+mod many_reads;
 mod disconnects;
 mod golden;
 mod envelopes;

@@ -7,6 +7,7 @@ mod broker_probe;
 mod cluster_state;
 mod named_files;
 mod stored_settings;
+mod topic_creation;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -29,6 +30,7 @@ use crate::format::meta_properties::MetaProperties;
 use crate::format::nearby::NearbyLog;
 use crate::format::{check_owner, directories, directory_locks, kafka_start_guard};
 use crate::ids::{Millis, is_loopback};
+use crate::node::BrokerFileCache;
 use crate::node::certificate_reload::{EXPIRY_WARNING_MS, expiry_warning};
 use crate::node::disk_space;
 use crate::quorum::{OfflineLog, Quorum};
@@ -56,6 +58,8 @@ const SLOW_LOOKUP_TIME: Duration = Duration::from_secs(1);
 const ROUND_TRIPS_MIN: u64 = 3;
 /// The time limit for reading the metadata.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time limit for the files of all brokers. It suffices for 1,000 brokers with 32 connections and a round trip of 300 ms.
+const BROKER_FILES_TIMEOUT: Duration = Duration::from_secs(120);
 /// File systems in memory, and what a container writes into its own layer: `statfs(2)` has the numbers.
 const VOLATILE_FILE_SYSTEMS: [(u64, &str); 3] = [
     (0x0102_1994, "memory (tmpfs), and is lost when the host restarts"),
@@ -154,13 +158,16 @@ pub async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Finding> {
         };
         Box::pin(broker_access::check_brokers(&mut findings, settings, cluster.as_ref())).await;
         if let Some(Ok(ClusterState { image, .. })) = &cluster {
-            let check = stored_settings::check_stored_settings(
+            let cache = BrokerFileCache::new(&Arc::new(settings.clone()));
+            let files = timeout(BROKER_FILES_TIMEOUT, cache.wait_for_files(image)).await.ok();
+            stored_settings::check_stored_settings(
                 &mut findings,
                 settings,
                 image,
                 &controllers,
+                files.as_ref(),
             );
-            Box::pin(check).await;
+            topic_creation::check_topic_creation(&mut findings, settings, image, files.as_ref());
         }
     }
     findings.0

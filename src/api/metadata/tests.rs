@@ -1,6 +1,8 @@
+use bytes::Bytes;
 use kafka_protocol::protocol::Decodable;
 
 use super::*;
+use crate::api::auto_topic_creation::CREATED_PARTITIONS_MAX;
 use crate::api::testing::{
     ReadFixture, broker_record, fence_record, partition_record, registration_record, topic_record,
 };
@@ -101,36 +103,12 @@ fn brokers_and_sorted_topics_are_listed() {
 }
 
 #[test]
-fn streamed_response_equals_full_encoding_in_every_version() {
-    let fixture = two_broker_fixture();
-    let mut named_topics = metadata_request(&["orders", "nosuch", "a/b"]);
-    named_topics.include_topic_authorized_operations = true;
-    for version in 0..=13 {
-        let mut cluster = metadata_request(&["*"]);
-        cluster.include_cluster_authorized_operations = (8..=10).contains(&version);
-        named_topics.include_topic_authorized_operations = version >= 8;
-        for request in [&cluster, &named_topics, &metadata_request(&[])] {
-            let mut sent_bytes = BytesMut::new();
-            let response = request.answer_untyped(&fixture.read_context(version));
-            response.append_to(&mut sent_bytes, version).expect("it can be said");
-            let mut expected = BytesMut::new();
-            request
-                .answer(&fixture.read_context(version))
-                .encode(&mut expected, version)
-                .expect("it can be said");
-            assert_eq!(sent_bytes, expected, "in version {version}");
-        }
-    }
-}
-
-#[test]
 fn topics_beyond_partition_limit_get_errors() {
     let fixture = two_broker_fixture();
     let request = metadata_request(&["*"]);
     let view = fixture.read_context(12);
     let summarize = |partitions_max| {
-        let topics = topic_rows(&request, &view, &ReachableBrokers::of(&view), partitions_max)
-            .collect::<Vec<_>>();
+        let topics = build_response(&request, &view, partitions_max).topics;
         topics.iter().map(|topic| (topic.error_code, topic.partitions.len())).collect::<Vec<_>>()
     };
     assert_eq!(summarize(1), [(0, 0), (0, 2)]);
@@ -257,13 +235,13 @@ fn controller_is_listed_only_without_usable_brokers() {
     assert_response(&fixture, &metadata_request(&[]), 12, controller_only);
     fixture.apply_records(vec![broker_record(1)]);
     assert_response(&fixture, &metadata_request(&[]), 12, "1@host1:9092\ncontroller 1");
-    // YAKt's own commands look for the active controller.
+    // YAKt's own commands look for the active controller, and also count a broker without an address.
     fixture.caller.client_id = Some(COMMAND_CLIENT_ID.into());
     assert_response(
         &fixture,
         &metadata_request(&[]),
         12,
-        &format!("1@host1:9092 {controller_only}"),
+        &format!("1@host1:9092 2@:0 {controller_only}"),
     );
 }
 

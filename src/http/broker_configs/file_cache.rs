@@ -25,7 +25,7 @@ use crate::sockets::open_files::OpenFileBudget;
 
 /// The time for the connection to a broker, the login and its responses: up to ten round trips.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
-/// HTTP requests wait for a broker until this time after the start of the request to it.
+/// Requests of clients wait for a broker until this time after the start of the request to it.
 const CALLER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between the first two attempts. It doubles with each attempt.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(2);
@@ -40,6 +40,8 @@ type FileResult = Result<Arc<BrokerFile>, String>;
 struct FileAttempt {
     broker_epoch: BrokerEpoch,
     started_at: Instant,
+    /// Whether an earlier request to this registration has failed.
+    is_retry: bool,
     retry_delay: Duration,
     result: Shared<BoxFuture<'static, FileResult>>,
 }
@@ -109,6 +111,22 @@ impl BrokerFileCache {
         brokers.map(|broker| (broker.id, file(broker))).collect()
     }
 
+    /// Starts the requests to the running brokers that are due. The future ends when each broker has responded or failed once,
+    /// or [`CALLER_TIMEOUT`] after the first request to it. So a broker that cannot be reached delays callers only once.
+    pub(crate) fn wait_for_first_attempts(
+        &self,
+        image: &Image,
+    ) -> impl Future<Output = ()> + use<> {
+        let attempts = image.brokers().filter_map(|it| self.get_or_start_attempt(it, image).ok());
+        let is_awaited = |it: &FileAttempt| !it.is_retry && it.result.peek().is_none();
+        let attempts: Vec<_> = attempts.filter(is_awaited).collect();
+        async move {
+            for attempt in attempts {
+                let _ = timeout_at(attempt.started_at + CALLER_TIMEOUT, attempt.result).await;
+            }
+        }
+    }
+
     /// The files of all running brokers, however long that takes.
     pub(crate) async fn wait_for_files(&self, image: &Image) -> BrokerFiles {
         let attempt = |broker| self.get_or_start_attempt(broker, image).ok();
@@ -149,6 +167,7 @@ impl BrokerFileCache {
         }
         let retry_delay = last_attempt
             .map_or(RETRY_DELAY_MIN, |attempt| (attempt.retry_delay * 2).min(RETRY_DELAY_MAX));
+        let is_retry = last_attempt.is_some();
         let id = broker.id;
         let listeners = current_broker.end_points.clone();
         let connections = Arc::clone(&self.connection_permits);
@@ -171,6 +190,7 @@ impl BrokerFileCache {
         let attempt = FileAttempt {
             broker_epoch: broker.epoch,
             started_at: Instant::now(),
+            is_retry,
             retry_delay,
             result,
         };

@@ -22,7 +22,7 @@ use super::server::{
 
 const ALLOCATE: ApiKey = ApiKey::AllocateProducerIds;
 
-fn sample_body(key: ApiKey, version: i16) -> Vec<u8> {
+pub(super) fn sample_body(key: ApiKey, version: i16) -> Vec<u8> {
     (api(key).sample_request)(version).unwrap().to_vec()
 }
 

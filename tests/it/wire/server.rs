@@ -172,10 +172,15 @@ pub(super) fn state_with_leader(leader: i32) -> PublishedState {
 
 /// The same for a leader, with a topic "large" whose partitions are too many to be named at once.
 pub(super) fn state_with_large_topic() -> PublishedState {
+    state_with_partitions(READ_AT_ONCE_PARTITIONS_MAX + 1)
+}
+
+/// The same, but the topic has so many partitions.
+pub(super) fn state_with_partitions(count: usize) -> PublishedState {
     let mut published_state = state_with_leader(3000);
     let topic_id = Uuid::from_u128(7);
     let name = "large".to_owned();
-    let partitions = (0..=READ_AT_ONCE_PARTITIONS_MAX as i32).map(|partition_id| PartitionRecord {
+    let partitions = (0..count as i32).map(|partition_id| PartitionRecord {
         partition_id,
         topic_id,
         replicas: vec![BrokerId(1)],

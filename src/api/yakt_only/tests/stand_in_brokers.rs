@@ -4,12 +4,17 @@ use SessionlessStatus::{Alive, Closed, Fenced};
 
 use super::*;
 use crate::features::gate;
-use crate::ids::ReplicaState;
+use crate::ids::{ReplicaState, directory};
 use crate::image::extra_state::CLOSED_MAX;
-use crate::rules::broker_changes::RECORDS_PER_SLICE_MAX;
-use crate::rules::client_endpoints::broker_node;
+use crate::records::{Record, RegisterBrokerRecord};
+use crate::rules::BrokerChangePlan;
+use crate::rules::broker_changes::{RECORDS_PER_SLICE_MAX, add_plan};
+use crate::rules::client_endpoints::{ReachableBrokers, broker_node, controller_for_clients};
 use crate::rules::leader_eligibility::LeaderEligibility;
+use crate::rules::partition_change::Election;
 use crate::rules::test_cluster::raw_ids;
+use crate::settings::LOG_COMPARISON_KEY;
+use crate::settings::listeners::parse_protocols;
 
 /// Without directories, without ELR, and with both.
 const LEVELS: [i16; 3] = [METADATA_VERSION_MIN, gate::DIRECTORIES, METADATA_VERSION_MAX];
@@ -34,11 +39,23 @@ impl OneTopic {
         self.apply(YaktRequest::RegisterBroker(register_request(id)));
     }
 
+    /// The stand-ins 1 to `count`, and a partition on all of them.
+    fn with_replicas(level: i16, count: i32) -> Self {
+        let mut cluster = Self(TestCluster::at_version(level));
+        (1..=count).for_each(|id| cluster.register(id));
+        cluster.create_topic_on(&Vec::from_iter(1..=count), 1, &[]);
+        cluster
+    }
+
     fn create_topic(&mut self, partition_count: i32, isr: &[i32]) {
+        self.create_topic_on(&[1, 2, 3], partition_count, isr);
+    }
+
+    fn create_topic_on(&mut self, replicas: &[i32], partition_count: i32, isr: &[i32]) {
         self.apply(YaktRequest::CreateTopic(CreateEmptyTopic { name: "t".to_owned() }));
         let topic_id = self.0.image.topic_by_name("t").unwrap().id();
         for index in 0..partition_count {
-            let (replicas, isr) = (vec![1, 2, 3], isr.to_vec());
+            let (replicas, isr) = (replicas.to_vec(), isr.to_vec());
             let request = CreateOnePartition { topic_id, index, replicas, isr, leader: None };
             self.apply(YaktRequest::CreatePartition(request));
         }
@@ -75,6 +92,46 @@ impl OneTopic {
             removing,
         }));
         assert_eq!(self.partition().partition_epoch, epoch + 1);
+    }
+
+    /// A new process of a Kafka broker registers with a new disk, and is unfenced.
+    fn start_process(&mut self, id: i32) {
+        let unique_id = Uuid::from_u128(50_000 + self.0.image.end_offset() as u128);
+        let record = RegisterBrokerRecord {
+            broker_id: id.into(),
+            incarnation_id: unique_id,
+            broker_epoch: self.0.image.end_offset(),
+            fenced: true,
+            log_dirs: vec![unique_id],
+            ..RegisterBrokerRecord::default()
+        };
+        self.run_plan(|ctx| BrokerChangePlan::restart(ctx, record, false));
+        // The broker assigns its replica to its directory before it asks to be unfenced.
+        let (mut partition, position) = (self.partition(), id as usize - 1);
+        if partition.directories[position] != directory::REPLACED {
+            partition.directories[position] = unique_id;
+            self.0.write_records([partition.to_record()]);
+        }
+        self.run_plan(|ctx| BrokerChangePlan::unfence(ctx.image.broker(id.into()).unwrap()));
+    }
+
+    fn run_plan(&mut self, plan: impl FnOnce(&DecisionContext<'_>) -> BrokerChangePlan) {
+        let ctx = self.0.decision_context(0);
+        let decision = add_plan(Decision::answer(()), &ctx, plan(&ctx));
+        self.0.apply_decision(decision);
+    }
+
+    /// The leaders that were elected since the last call. An election that is reported as unclean has a `!`.
+    fn take_elections(&mut self) -> String {
+        let elections = self.0.take_raw_records().into_iter().filter_map(|record| match record {
+            Record::PartitionChange(change) if change.leader >= 0 => Some(format!(
+                "{}{}",
+                change.leader,
+                if change.leader_recovery_state == 1 { "!" } else { "" }
+            )),
+            _ => None,
+        });
+        elections.collect::<Vec<_>>().join(" ")
     }
 
     fn partition(&self) -> crate::image::Partition {
@@ -230,6 +287,78 @@ fn stand_ins_with_the_ids_of_real_brokers_join_only_in_later_topics() {
             );
         }
     }
+}
+
+#[test]
+fn only_the_first_election_of_a_process_after_stand_ins_is_clean() {
+    for level in [gate::DIRECTORIES, METADATA_VERSION_MAX] {
+        for (count, expected) in [(1, "1"), (2, "2 2"), (3, "2 3 3")] {
+            let mut cluster = OneTopic::with_replicas(level, count);
+            (1..count).for_each(|id| cluster.start_process(id));
+            // Only the answers of the brokers could end the wait for a new directory.
+            let given = &mut cluster.0.settings.given;
+            given.insert(LOG_COMPARISON_KEY.to_owned(), "false".to_owned());
+            cluster.start_process(count);
+            assert_eq!(cluster.take_elections(), expected, "level {level}");
+            assert!(!cluster.partition().recovering);
+
+            // That process may have stored records. Without ELR, Kafka does not notice the new disk.
+            cluster.start_process(count);
+            let mark = if level == METADATA_VERSION_MAX { "!" } else { "" };
+            assert_eq!(cluster.take_elections(), format!("{count}{mark}"), "level {level}");
+        }
+    }
+}
+
+#[test]
+fn election_is_unclean_if_a_process_has_led_before_the_stand_in() {
+    let mut cluster = OneTopic::with_replicas(METADATA_VERSION_MAX, 1);
+    cluster.start_process(1);
+    cluster.set_status(1, Closed);
+    cluster.register(1);
+    cluster.take_elections();
+    cluster.start_process(1);
+    assert_eq!(cluster.take_elections(), "1!");
+}
+
+#[test]
+fn election_is_unclean_if_another_process_may_have_records() {
+    let mut cluster = OneTopic::with_replicas(METADATA_VERSION_MAX, 2);
+    cluster.0.settings.given.insert(LOG_COMPARISON_KEY.to_owned(), "false".to_owned());
+    (1..=2).for_each(|id| cluster.start_process(id));
+    cluster.run_plan(|ctx| BrokerChangePlan::fence(ctx.image.broker(2.into()).unwrap()));
+    let ctx = cluster.0.decision_context(0);
+    let (topic, partition) = (ctx.image.topic_by_name("t").unwrap(), cluster.partition());
+    let change =
+        LeaderEligibility::of(&ctx).change(topic, &partition, |it| it.election = Election::Unclean);
+    assert_eq!(change.map(|it| (it.leader, it.leader_recovery_state)), Some((1, 1)));
+}
+
+#[test]
+fn stand_in_that_the_caller_can_reach_is_named_as_the_controller() {
+    let controller_id = |cluster: &OneTopic| {
+        let view = cluster.0.decision_context(0).view;
+        controller_for_clients(&view, &ReachableBrokers::of(&view)).unwrap().id.0
+    };
+    let mut cluster = OneTopic::new(METADATA_VERSION_MAX, &[]);
+    cluster.set_address(1, "broker", 9092);
+    assert_eq!(controller_id(&cluster), NODE.0, "no stand-in has an address");
+    (2..=3).for_each(|id| cluster.set_address(id, "localhost", 9093));
+    assert_eq!(controller_id(&cluster), 2);
+    cluster.set_status(2, Fenced);
+    assert_eq!(controller_id(&cluster), 3);
+
+    cluster.0.caller.local_addr = Some("192.168.1.5:9093".parse().unwrap());
+    assert_eq!(controller_id(&cluster), NODE.0, "localhost is another host for this client");
+    cluster.0.caller.local_addr = None;
+    let protocols = parse_protocols("CONTROLLER:PLAINTEXT,OUTSIDE:SSL").unwrap();
+    cluster.0.settings.listener_security_protocol_map = Some(protocols);
+    cluster.0.caller.listener = "OUTSIDE".to_owned();
+    assert_eq!(controller_id(&cluster), NODE.0, "the listener of the stand-in has no TLS");
+
+    cluster.0.caller.listener = "CONTROLLER".to_owned();
+    cluster.0.add_broker(7, None);
+    assert_eq!(controller_id(&cluster), 7, "a Kafka broker comes first");
 }
 
 #[test]

@@ -71,6 +71,13 @@ pub(crate) fn configure_stream(
 }
 
 impl TcpSocket {
+    pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
+        match self {
+            Self::Real(socket) => socket.local_addr(),
+            Self::Simulated(address) => Ok(*address),
+        }
+    }
+
     pub(crate) fn listen(self, backlog: u32) -> io::Result<TcpListener> {
         match self {
             Self::Real(socket) => socket.listen(backlog).map(TcpListener::Real),

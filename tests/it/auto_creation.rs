@@ -1,0 +1,132 @@
+//! The settings of the brokers decide whether a Metadata request at a controller creates a missing topic.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{MetadataRequest, TopicName};
+use tempfile::TempDir;
+use testkit::node::{CLUSTER, Node};
+use tokio::runtime::Runtime;
+use yakt::ids::Uuid;
+
+use crate::binary::{start_standalone, successful_stdout, temp_directory, yakt_command};
+use crate::http::broker_configs::{FILE, describe_configs_body, serve_bodies};
+use crate::requests::{self, str_bytes};
+
+const KEY: &str = "auto.create.topics.enable";
+const FORBIDS: &[(&str, &str, i8)] = &[(KEY, "false", FILE)];
+
+/// One controller. Its brokers send one heartbeat, and answer only DescribeConfigs.
+struct Site {
+    node: Node,
+    directory: TempDir,
+    runtime: Runtime,
+}
+
+impl Site {
+    fn start(own_keys: &str) -> Self {
+        let (directory, address) = (temp_directory(), testkit::ports::free_address());
+        let keys = format!(
+            "listeners=CONTROLLER://{address}\ncontroller.quorum.bootstrap.servers={address}\n\
+             broker.session.timeout.ms=600000\nyakt.crash.detection.enable=false\nyakt.log.comparison.enable=false\n{own_keys}"
+        );
+        let node = start_standalone(directory.path(), "info", &keys);
+        Self { node, directory, runtime: Runtime::new().unwrap() }
+    }
+
+    /// Starts a broker that responds with these bodies in turn. Returns the number of its requests.
+    fn start_broker(&self, id: i32, bodies: Vec<Vec<u8>>) -> Arc<AtomicUsize> {
+        let (port, request_count) = self.runtime.block_on(serve_bodies(bodies));
+        let mut request = requests::broker_registration(id, CLUSTER, Uuid::from_u128(port.into()));
+        (request.listeners[0].host, request.listeners[0].port) = ("127.0.0.1".into(), port);
+        self.node.start_broker(&request);
+        request_count
+    }
+
+    /// Asks for this topic, and returns the error code.
+    fn ask_for(&self, name: &str) -> i16 {
+        let topic = MetadataRequestTopic::default().with_name(Some(TopicName(str_bytes(name))));
+        let request = MetadataRequest::default().with_topics(Some(vec![topic]));
+        self.node.send_request(&request, 12).topics[0].error_code
+    }
+
+    /// Asks for this missing topic. Returns its partitions and replicas if it exists afterwards.
+    fn created_topic(&self, name: &str) -> Option<(usize, usize)> {
+        assert_eq!(self.ask_for(name), ResponseError::UnknownTopicOrPartition.code());
+        let topics =
+            self.node.send_request(&MetadataRequest::default().with_topics(None), 12).topics;
+        let topic =
+            topics.iter().find(|topic| topic.name.as_ref().is_some_and(|it| &***it == name))?;
+        Some((topic.partitions.len(), topic.partitions[0].replica_nodes.len()))
+    }
+
+    fn doctor_finding(&self) -> String {
+        let output = yakt_command(self.directory.path(), &["doctor", "node.properties"]).output();
+        let text = successful_stdout(output.unwrap());
+        text.lines().find(|line| line.contains(KEY)).unwrap_or_else(|| panic!("{text}")).to_owned()
+    }
+}
+
+#[test]
+fn topic_is_not_created_if_a_broker_forbids_that() {
+    let site = Site::start("");
+    let request_counts = [(1, &[][..]), (2, FORBIDS)]
+        .map(|(id, file)| site.start_broker(id, vec![describe_configs_body(file)]));
+    let request_counts = || request_counts.each_ref().map(|count| count.load(Ordering::SeqCst));
+    site.node.send_request(&MetadataRequest::default().with_topics(None), 12);
+    assert_eq!(request_counts(), [0, 0], "only a missing topic needs the settings");
+    assert_eq!(["odrers", "oders"].map(|name| site.created_topic(name)), [None, None]);
+    assert_eq!(site.created_topic("__consumer_offsets"), Some((50, 2)));
+    assert_eq!(request_counts(), [1, 1]);
+    let finding = site.doctor_finding();
+    assert!(finding.starts_with("OK") && finding.contains("does not create"), "{finding}");
+}
+
+#[test]
+fn key_of_the_controller_overrides_that_of_the_brokers() {
+    let defaults = [("num.partitions", "4", FILE), ("default.replication.factor", "2", FILE)];
+    let forbids = [&defaults, FORBIDS].concat();
+    for (own_keys, file, expected) in [
+        ("", &defaults[..], Some((4, 2))),
+        ("num.partitions=3", &defaults, Some((3, 2))),
+        ("default.replication.factor=1", &defaults, Some((4, 1))),
+        ("auto.create.topics.enable=true", &forbids, Some((4, 2))),
+        ("auto.create.topics.enable=false", &defaults, None),
+    ] {
+        let site = Site::start(own_keys);
+        (1..=2).for_each(|id| drop(site.start_broker(id, vec![describe_configs_body(file)])));
+        assert_eq!(site.created_topic("orders"), expected, "{own_keys}");
+    }
+}
+
+#[test]
+fn failure_counts_until_the_broker_answers() {
+    let site = Site::start("");
+    assert!(site.doctor_finding().contains("no Kafka broker runs"));
+    let invalid_body = vec![0xff];
+    let bodies = vec![invalid_body.clone(), invalid_body, describe_configs_body(FORBIDS)];
+    site.start_broker(1, bodies);
+    let finding = site.doctor_finding();
+    assert!(
+        finding.starts_with("WARN") && finding.contains("broker 1: its response is invalid"),
+        "{finding}"
+    );
+    assert_eq!(site.created_topic("first"), Some((1, 1)));
+    // The node asks again after two seconds.
+    let is_refused = (0..300).any(|number| {
+        std::thread::sleep(Duration::from_millis(100));
+        site.created_topic(&format!("later-{number}")).is_none()
+    });
+    assert!(is_refused);
+}
+
+#[test]
+fn silent_broker_does_not_prevent_the_creation() {
+    let site = Site::start("");
+    let request_count = site.start_broker(1, Vec::new());
+    assert_eq!(["first", "second"].map(|name| site.created_topic(name)), [Some((1, 1)); 2]);
+    assert_eq!(request_count.load(Ordering::SeqCst), 1);
+}

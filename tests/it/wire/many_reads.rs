@@ -1,0 +1,88 @@
+//! Many reads at the same moment delay neither a write nor a smaller read. The tests count responses and measure no time:
+//! server and clients share one thread, so all requests have arrived before the server sees the first one.
+
+use bytes::BytesMut;
+use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
+use kafka_protocol::messages::{MetadataRequest, TopicName};
+use kafka_protocol::protocol::Encodable;
+use yakt::ids::ApiKey;
+use yakt::settings::Settings;
+
+use super::pipelining::sample_body;
+use super::server::{Client, Server, request_frame, state_with_partitions};
+
+const CLIENTS: u64 = 300;
+
+fn metadata_frame(names: Option<Vec<String>>) -> Vec<u8> {
+    let topic =
+        |name: String| MetadataRequestTopic::default().with_name(Some(TopicName(name.into())));
+    let topics = names.map(|names| names.into_iter().map(topic).collect());
+    let mut body = BytesMut::new();
+    MetadataRequest::default().with_topics(topics).encode(&mut body, 8).unwrap();
+    request_frame(ApiKey::Metadata as i16, 8, 1, &body)
+}
+
+fn sample_frame(api: ApiKey) -> Vec<u8> {
+    request_frame(api as i16, 0, 1, &sample_body(api, 0))
+}
+
+/// Sends `reads` on each of many connections, and then `other_request` on a further one. Returns how many requests of `api`
+/// are answered before that one.
+async fn reads_before(server: &Server, api: ApiKey, reads: &[u8], other_request: &[u8]) -> u64 {
+    let mut clients: Vec<Client> = Vec::new();
+    for _ in 0..=CLIENTS {
+        clients.push(server.connect().await);
+        assert!(clients.last_mut().unwrap().is_responsive().await);
+    }
+    let read_count = || server.metrics.api(api as i16).requests.get();
+    let count_before = read_count();
+    let mut other_client = clients.pop().unwrap();
+    for client in &clients {
+        assert_eq!(client.stream.try_write(reads).unwrap(), reads.len());
+    }
+    other_client.stream.try_write(other_request).unwrap();
+    assert_eq!(other_client.receive_correlation_id().await, Some(1));
+    let answered_count = read_count() - count_before;
+    assert_eq!(clients[0].receive_correlation_id().await, Some(1));
+    answered_count
+}
+
+async fn start_server(partition_count: usize) -> Server {
+    Server::with_state(Settings::default(), state_with_partitions(partition_count)).await
+}
+
+/// The sizes are just below the limit of each line of reads, and above the last one.
+#[tokio::test]
+async fn write_and_small_read_pass_reads_of_every_size() {
+    let all_topics = metadata_frame(None);
+    for partition_count in [9, 99, 999, 9_999, 10_001] {
+        for other_api in [ApiKey::AllocateProducerIds, ApiKey::ApiVersions] {
+            let server = start_server(partition_count).await;
+            let count =
+                reads_before(&server, ApiKey::Metadata, &all_topics, &sample_frame(other_api))
+                    .await;
+            // The smallest reads are in one line with ApiVersions.
+            let is_same_line = partition_count == 9 && other_api == ApiKey::ApiVersions;
+            assert!(
+                count < CLIENTS / 2 || is_same_line,
+                "{other_api:?}, {partition_count}: {count}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn write_passes_long_requests_pipelined_reads_and_other_apis() {
+    let names = (0..200).map(|number| format!("topic-with-a-long-name-{number}"));
+    for (api, reads, reads_per_client) in [
+        (ApiKey::Metadata, metadata_frame(Some(names.collect())), 1),
+        (ApiKey::Metadata, metadata_frame(None).repeat(20), 20),
+        (ApiKey::ApiVersions, sample_frame(ApiKey::ApiVersions), 1),
+        (ApiKey::DescribeCluster, sample_frame(ApiKey::DescribeCluster), 1),
+        (ApiKey::DescribeQuorum, sample_frame(ApiKey::DescribeQuorum), 1),
+    ] {
+        let write = sample_frame(ApiKey::AllocateProducerIds);
+        let count = reads_before(&start_server(9).await, api, &reads, &write).await;
+        assert!(count < CLIENTS / 2, "{api:?}, {reads_per_client} for each client: {count}");
+    }
+}
