@@ -16,6 +16,8 @@ mod load;
 mod tls_load;
 mod maintenance;
 mod many_polls;
+mod metadata_speed;
+mod metadata_storm;
 mod moves;
 mod observe;
 mod policy;
@@ -70,6 +72,10 @@ pub(crate) enum Stage {
     Polls,
     /// One change reaches 10,000 waiting polls or streams
     ManyPolls,
+    /// Metadata for one topic and for all, beside a warm stock broker
+    MetadataSpeed,
+    /// Writes and heartbeats at the leader of three, while 1,000 clients request all Metadata
+    MetadataStorm,
     /// Streams of changes
     History,
     /// A thousand brokers send heartbeats
@@ -134,6 +140,7 @@ impl Stage {
                     | Self::Load
                     | Self::Three
                     | Self::Scale
+                    | Self::MetadataSpeed
                     | Self::Fencing
                     | Self::Failover
                     | Self::BrokerCrash
@@ -150,7 +157,10 @@ impl Stage {
                 workload.run_count
             }
             // These repeat their measurements themselves.
-            (Self::Load | Self::Three | Self::Scale, _) => 1,
+            (
+                Self::Load | Self::Three | Self::Scale | Self::MetadataSpeed | Self::MetadataStorm,
+                _,
+            ) => 1,
             (_, Subject::Yakt) => workload.minor_run_count,
             _ => 1,
         }
@@ -222,6 +232,12 @@ async fn measure_stage(
         Stage::Propagate => propagate::measure_propagation(subject, env, workload, results).await,
         Stage::Scale => scale::measure_scaling(subject, env, workload, results).await,
         Stage::ManyPolls => many_polls::measure_many_polls(env, results).await,
+        Stage::MetadataSpeed => {
+            metadata_speed::measure_metadata_speed(subject, env, workload, results).await
+        }
+        Stage::MetadataStorm => {
+            metadata_storm::measure_metadata_storm(env, workload, results).await
+        }
         Stage::History => history::measure_history(subject, env, workload, results).await,
         Stage::Fencing => fencing::measure_fencing(subject, env, results).await,
         Stage::PowerLoss => power_loss::measure_power_loss(env, results).await,

@@ -21,6 +21,12 @@ const README: &str = "README.md";
 const TABLES: &[(&str, &str, &[&str])] = &[
     (README, "figures", &["idle.rss", "failover.kill.p50", "crash.producer", "create.1.cold", "create.1.p50", "create.64"]),
     (BENCHMARKS, "writes", &["create.1.cold", "create.1.p50", "create.1.p99", "create.64", "three.1.p50", "three.64"]),
+    (BENCHMARKS, "metadata", &[
+        "metadata.one.rate", "metadata.one.cpu", "metadata.10k.rate", "metadata.10k.cpu", "metadata.100k.rate", "metadata.100k.cpu",
+    ]),
+    (BENCHMARKS, "storm", &[
+        "storm.100.write", "storm.1k.write", "storm.10k.write", "storm.100k.write", "storm.100k.read", "storm.elections", "storm.fenced",
+    ]),
     (BENCHMARKS, "crashes", &[
         "failover.kill.p50", "failover.early.max", "failover.term.p50", "failover.lan.p50", "crash.producer", "fence.100k",
     ]),

@@ -1,8 +1,8 @@
 //! Measures writes and heartbeats while clients request the Metadata of all topics without a pause.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use futures::future::try_join_all;
 use kafka_protocol::messages::MetadataRequest;
 use testkit::client::Client;
@@ -10,15 +10,12 @@ use testkit::cluster::Subject;
 
 use super::{CHANGE_INTERVAL, LargeCluster};
 use crate::canary::{self, Canary};
-use crate::kafka_reader::{KafkaReader, encode_frame};
+use crate::kafka_reader::{KafkaReader, PARTITION_BYTES_MIN, encode_frame};
 use crate::plan::Workload;
 use crate::results::Results;
 use crate::stages::topics::Heartbeat;
-use crate::stats::Samples;
 
 const CLIENTS: [usize; 3] = [0, 1, 8];
-/// A partition takes more than this in a response. A shorter response is an error, and was not served.
-const PARTITION_BYTES_MIN: usize = 24;
 
 pub(super) async fn measure_metadata_requests(
     node: &mut LargeCluster<'_>,
@@ -32,41 +29,22 @@ pub(super) async fn measure_metadata_requests(
         let heartbeat = Heartbeat(node.fake_brokers.broker(0));
         let heartbeats = Canary::start(&node.address, heartbeat, CHANGE_INTERVAL, 0).await;
         let changes = node.start_creating_topics().await;
-        let start = Instant::now();
-        let readers = (0..clients).map(|_| measure_metadata_latencies(node, &frame, duration));
-        let (responses, ()) = tokio::join!(try_join_all(readers), tokio::time::sleep(duration));
+        let readers =
+            try_join_all((0..clients).map(|_| KafkaReader::connect(&node.address))).await?;
+        let (start, bytes_min) = (Instant::now(), node.partition_count * PARTITION_BYTES_MIN);
+        let requests = KafkaReader::repeat_on_all(readers, &frame, bytes_min, duration);
+        let (responses, ()) = tokio::join!(requests, tokio::time::sleep(duration));
         let seconds = start.elapsed().as_secs_f64();
         let mut record = |name: &str, value| {
             results.record(Subject::Yakt, &format!("metadata.{clients}.{name}"), value);
         };
         record("create", canary::request_latencies(&changes.stop().await?).quantile_ms(1.0));
         record("heartbeat", canary::request_latencies(&heartbeats.stop().await?).quantile_ms(1.0));
-        let responses: Samples = responses?.into_iter().flatten().collect();
+        let responses = responses?;
         if clients > 0 {
             record("rate", responses.len() as f64 / seconds);
             record("max", responses.quantile_ms(1.0));
         }
     }
     Ok(())
-}
-
-/// Returns the latency of each request. The last one is completed after the duration.
-async fn measure_metadata_latencies(
-    node: &LargeCluster<'_>,
-    frame: &[u8],
-    duration: Duration,
-) -> Result<Vec<Duration>> {
-    let mut reader = KafkaReader::connect(&node.address).await?;
-    let start = Instant::now();
-    let mut latencies = Vec::new();
-    while start.elapsed() < duration {
-        let sent_at = Instant::now();
-        let bytes = reader.send(frame).await?;
-        ensure!(
-            bytes > node.partition_count * PARTITION_BYTES_MIN,
-            "Metadata has only {bytes} bytes"
-        );
-        latencies.push(sent_at.elapsed());
-    }
-    Ok(latencies)
 }
