@@ -304,12 +304,11 @@ pub fn base64(id: Uuid) -> impl fmt::Display {
                 b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
             let bits = self.0.as_u128();
             // 21 digits of six bits; the last digit has two bits and four zeros as padding.
-            for index in 0..22 {
+            let digits: [u8; 22] = std::array::from_fn(|index| {
                 let sextet = if index < 21 { bits >> (122 - 6 * index) } else { bits << 4 };
-                let digit = DIGITS[(sextet & 0x3f) as usize];
-                fmt::Write::write_char(f, digit as char)?;
-            }
-            Ok(())
+                DIGITS[(sextet & 0x3f) as usize]
+            });
+            f.write_str(str::from_utf8(&digits).map_err(|_| fmt::Error)?)
         }
     }
     Base64Uuid(id)
