@@ -6,26 +6,26 @@ mod partition_changes;
 mod previous_state;
 mod record_changes;
 pub mod resource_name_format;
+pub(crate) mod resource_names;
 mod state_diff;
 mod stored_state;
 
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 
 use rustc_hash::FxHashMap;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::ids::{ConfigResource, Offset, TopicId, Uuid, Voter};
-use crate::image::{ChangedObject, DeletedObject, Image, ObjectKinds};
+use crate::ids::{ConfigResource, Offset, TopicId, Voter};
+use crate::records::Record;
 use crate::records::control::ControlRecord;
-use crate::records::{AccessControlEntryRecord, Record};
 use crate::rules::stored_features::is_relocation;
 
 use change_group::ChangeGroup;
 pub use change_group::many;
 pub use previous_state::PreviousState;
-use resource_name_format::{config_key, id};
+use resource_name_format::config_key;
+pub use resource_names::ResourceNames;
 pub use state_diff::{diff_states, diff_states_of_one_log};
 pub(crate) use stored_state::{ChangeAuthor, is_bookkeeping};
 
@@ -107,52 +107,6 @@ impl ChangeDescription {
 /// Whether changes with this action are shown only on request.
 pub fn is_routine(action: &str) -> bool {
     ROUTINE_ACTIONS.contains(&action)
-}
-
-/// Deleted objects by id.
-type DeletedResources = (BTreeMap<TopicId, String>, BTreeMap<Uuid, AccessControlEntryRecord>);
-
-/// Names of the objects that records identify by id.
-pub struct ResourceNames {
-    image: Image,
-    deleted_resources: OnceLock<DeletedResources>,
-}
-
-impl ResourceNames {
-    /// The names that this image knows, including those of deleted objects.
-    pub fn new(image: Image) -> Self {
-        Self { image, deleted_resources: OnceLock::new() }
-    }
-
-    fn deleted_resources(&self) -> &DeletedResources {
-        self.deleted_resources.get_or_init(|| {
-            let (mut topics, mut acls) = (BTreeMap::new(), BTreeMap::new());
-            for change in self.image.deleted_since(-1, ObjectKinds::TOPIC | ObjectKinds::ACL) {
-                match change.what {
-                    ChangedObject::Deleted(DeletedObject::Topic { id, name }) => {
-                        topics.insert(*id, name.clone());
-                    }
-                    ChangedObject::Deleted(DeletedObject::Acl(entry)) => {
-                        acls.insert(entry.id, entry.clone());
-                    }
-                    _ => {}
-                }
-            }
-            (topics, acls)
-        })
-    }
-
-    fn topic_name(&self, topic: TopicId) -> String {
-        let existing_name = self.image.topic(topic).map(|topic| topic.name().to_owned());
-        existing_name
-            .or_else(|| self.deleted_resources().0.get(&topic).cloned())
-            .unwrap_or_else(|| id(topic))
-    }
-
-    fn acl_entry(&self, entry: Uuid) -> Option<AccessControlEntryRecord> {
-        let existing_entry = self.image.acl(entry).map(|entry| entry.value.clone());
-        existing_entry.or_else(|| self.deleted_resources().1.get(&entry).cloned())
-    }
 }
 
 /// Describes control records.

@@ -28,6 +28,8 @@ mod connection_activity;
 mod connections;
 mod csv_format;
 mod deferred_response;
+mod open_connections;
+mod paced_body;
 mod site_check;
 mod size_measurement;
 mod turn_queue;
@@ -461,6 +463,7 @@ fn shared_extensions(context: &HttpContext) -> Extensions {
     extensions.insert(history::audit_trail::SearchQueue::default());
     extensions.insert(v1::deltas::poll_scheduler::PollScheduler::default());
     extensions.insert(history::log_index::LogIndex::default());
+    extensions.insert(history::deleted_names::DeletedNames::default());
     extensions.insert(history::change_histogram::TimelineCounter::default());
     extensions.insert(Arc::clone(&context.settings));
     extensions.insert(Arc::new(metrics_page::Rates::default()));
@@ -582,6 +585,7 @@ pub async fn start(
     let mut tasks = Vec::new();
     let listeners: Vec<_> = context.settings.all_http_listeners().cloned().collect();
     let api_listener_count = context.settings.yakt_http_listeners.len();
+    let connection_count = Arc::clone(&context.metrics.http.connections);
     let metrics_router = (listeners.len() > api_listener_count)
         .then(|| monitoring_router(context.clone(), security.token_validator.clone()));
     let router = match api_listener_count {
@@ -594,7 +598,12 @@ pub async fn start(
         let router =
             metrics_router.as_ref().filter(|_| index >= api_listener_count).unwrap_or(&router);
         let security = if listener.is_tls { security.clone() } else { ListenerSecurity::default() };
-        let acceptor = Arc::new(HttpAcceptor { listener, security, router: router.clone() });
+        let acceptor = Arc::new(HttpAcceptor {
+            listener,
+            security,
+            router: router.clone(),
+            connection_count: Arc::clone(&connection_count),
+        });
         // The socket belongs to the runtime that serves it.
         let listen_task = worker.spawn(async move { port.listen() });
         let socket = listen_task.await.context("the HTTP thread ended")??;

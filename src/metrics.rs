@@ -33,6 +33,8 @@ pub struct Metrics {
     observations: Arc<NodeObservations>,
     /// Sync times and round trips.
     pub(crate) quorum: Arc<QuorumMetrics>,
+    /// The programs at the HTTP listeners.
+    pub(crate) http: HttpMetrics,
 
     /// Kafka connections accepted.
     pub connections_accepted: Counter,
@@ -87,6 +89,17 @@ pub struct Metrics {
     pub commit_latency: Timer,
     /// Time from the loss of a leader until the next one is known.
     pub election_latency: Timer,
+}
+
+/// The programs at the HTTP listeners.
+#[derive(Debug, Default)]
+pub(crate) struct HttpMetrics {
+    /// Open connections.
+    pub(crate) connections: Arc<Gauge>,
+    /// Polls of `/v1/deltas` that wait for changes.
+    pub(crate) polls: Arc<Gauge>,
+    /// Streams of `/v1/watch`.
+    pub(crate) streams: Arc<Gauge>,
 }
 
 /// Traffic on the connections that this node opened to other controllers.
@@ -289,6 +302,20 @@ impl Gauge {
     /// The current value.
     pub fn get(&self) -> i64 {
         self.0.load(Ordering::Relaxed)
+    }
+    /// Adds 1 for as long as the result exists.
+    pub(crate) fn count_until_dropped(self: &Arc<Self>) -> GaugeGuard {
+        self.add(1);
+        GaugeGuard(Arc::clone(self))
+    }
+}
+
+/// See [`Gauge::count_until_dropped`].
+pub(crate) struct GaugeGuard(Arc<Gauge>);
+
+impl Drop for GaugeGuard {
+    fn drop(&mut self) {
+        self.0.add(-1);
     }
 }
 

@@ -16,6 +16,7 @@ use crate::client::cluster_address::ClusterAddress;
 use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::BootstrapControllers;
 use crate::describe::ResourceNames;
+use crate::describe::resource_names::{ReplayedNames, UNKNOWN_NAMES_WARNING};
 use crate::http::{ChangeFilter, OffsetOrTime, matching_audit_entries};
 use crate::image::Image;
 use crate::records::batch::Batch;
@@ -248,13 +249,13 @@ fn tail_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> 
     // Records identify topics by id. A file without the beginning of the log does not name all of them.
     let last_image = source.image().unwrap_or_default();
     let end_offset = last_image.end_offset();
-    let names = ResourceNames::new(last_image);
     let position = |option: Option<&TimeOption>| {
         option.map(|option| option.log_position(end_offset)).transpose()
     };
     let start_position = position(args.since.as_ref())?;
     let end_position = position(args.until.as_ref().filter(|option| !option.is_now()))?;
     let mut state = source.first_state().ok();
+    let mut names = ReplayedNames::new(state.clone().unwrap_or_default(), last_image);
     let mut log_start = LogStartCheck::new(start_position);
     source.batches(0, &mut |logged| {
         let batch = &logged.batch;
@@ -268,10 +269,16 @@ fn tail_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> 
             let entries = matching_audit_entries(&logged, &names, &filter, image_before)?;
             entries.iter().try_for_each(|entry| printer.print_entry(entry))?;
         }
+        if !is_known {
+            names.note_batch(batch);
+        }
         // Without a state, changes are printed without old values.
         state.take_if(|image| is_known && image.apply_batch(batch, &logged.sessionless).is_err());
         Ok(())
     })?;
+    if names.has_unknown_names() {
+        print_warning(UNKNOWN_NAMES_WARNING);
+    }
     log_start.finish(source)
 }
 

@@ -52,7 +52,7 @@ impl ChangeDescriber<'_, '_> {
             }
             Record::AccessControlEntry(entry) => self.add_acl("acl.add", entry),
             Record::RemoveAccessControlEntry(removal) => match self.names.acl_entry(removal.id) {
-                Some(entry) => self.add_acl("acl.remove", &entry),
+                Some(entry) => self.add_acl("acl.remove", entry),
                 None => {
                     self.set_text("acl.remove", &id(removal.id), "an ACL was deleted".to_owned())
                 }

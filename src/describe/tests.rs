@@ -1,5 +1,6 @@
 use super::*;
 use crate::ids::{BrokerId, ConfigKind, Stamp, Uuid};
+use crate::image::Image;
 use crate::records::{
     BrokerEndpoint, BrokerRegistrationChangeRecord, ConfigRecord, NoOpRecord,
     PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,

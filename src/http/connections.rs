@@ -5,10 +5,9 @@
 //! connection, so that leaked connections keep no health check out. If all have a request in
 //! progress, the next one waits in the backlog.
 //!
-//! A connection is closed if it sends no request for [`HEADER_TIMEOUT`], or reads nothing of its response for
-//! [`UNREAD_WAIT_MAX`](sockets::UNREAD_WAIT_MAX). The TLS handshake has to end within the time for the first head.
+//! A connection is closed if its next request takes too long ([`ConnectionActivity`]), or if it reads nothing of its
+//! response for [`UNREAD_WAIT_MAX`](sockets::UNREAD_WAIT_MAX).
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
@@ -19,22 +18,26 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
+use axum::http::{HeaderValue, header};
 use axum::response::Response;
 use futures::FutureExt;
-use hyper::body::{Body as _, Incoming};
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
-use tokio::task::{self, AbortHandle, JoinSet};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
 
 use super::auth::authorization::ConnectionInfo;
 use super::connection_activity::ConnectionActivity;
+use super::open_connections::{OpenConnections, SHORT_CONNECTIONS_MAX, ShortConnection};
+use super::paced_body::{PacedBody, UnsentBytes};
 use super::turn_queue::{NextRequestTurn, TurnQueue};
 use crate::environment::{TcpListener, TcpStream};
+use crate::metrics::Gauge;
 use crate::security::ListenerSecurity;
 use crate::settings::listeners::HttpListener;
 use crate::sockets::open_files::{ClientFiles, OpenFileBudget};
@@ -42,17 +45,12 @@ use crate::sockets::{self, ConnectionStream};
 
 /// Maximum number of connections of a listener.
 pub const CONNECTIONS_MAX: usize = 16_384;
-/// The last connections below the limit, so many or a quarter of it, end after their first response, and their requests do
-/// not wait for changes. So clients that wait for changes do not block health checks.
-const SHORT_CONNECTIONS_MAX: usize = 64;
 /// Most headers of a request; more are answered 431.
 pub const HEADERS_MAX: usize = 64;
 /// Most bytes of a request's head; more are answered 431.
 pub(super) const HEAD_BYTES_MAX: usize = 32 * 1024;
 /// Most bytes of a request's body; more are answered 413.
 pub const BODY_BYTES_MAX: usize = 1 << 20;
-/// Longest wait for the whole head of a request, after the previous response.
-pub(super) const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Longest wait for the next part of a request's body; then 408.
 pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for running responses to end when the node stops.
@@ -63,29 +61,24 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// At its limit, a listener looks this often for a connection that has become idle.
 const EVICTION_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Marks a connection that ends after its first response, because others are waiting.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct ShortConnection {
-    /// The number of connections that may wait for changes.
-    keep_alive_max: usize,
-}
-
-impl ShortConnection {
-    /// Why a poll or a stream cannot wait on this connection, and the remedy.
-    pub(super) fn reason(self) -> String {
-        let limit = self.keep_alive_max;
-        let lacks_files = limit + SHORT_CONNECTIONS_MAX < CONNECTIONS_MAX;
-        let remedy = if lacks_files { ", or raise this node's limit of open files" } else { "" };
-        format!(
-            "This listener has reached its limit of {limit} connections that can wait for changes. \
-             Try again later, or use another node{remedy}."
-        )
-    }
-}
-
 /// Turns true when the node stops. Responses without an end have to end then.
 #[derive(Clone, Debug)]
-pub(super) struct ShutdownSignal(pub(super) watch::Receiver<bool>);
+pub(super) struct ShutdownSignal(watch::Receiver<bool>);
+
+impl ShutdownSignal {
+    /// Whether the node stops.
+    pub(super) fn is_set(&self) -> bool {
+        *self.0.borrow()
+    }
+
+    /// Returns when the node stops. A router without a listener has no signal, and never stops.
+    pub(super) async fn wait(signal: Option<Self>) {
+        match signal {
+            Some(Self(mut stop)) => wait_for_stop(&mut stop).await,
+            None => std::future::pending().await,
+        }
+    }
+}
 
 /// A listener, with its security settings and its router.
 pub(super) struct HttpAcceptor {
@@ -95,10 +88,9 @@ pub(super) struct HttpAcceptor {
     pub(super) security: ListenerSecurity,
     /// The router for its requests.
     pub(super) router: Router,
+    /// The metric of open connections.
+    pub(super) connection_count: Arc<Gauge>,
 }
-
-/// The connections that are not being closed.
-type OpenConnections = BTreeMap<task::Id, (AbortHandle, Arc<ConnectionActivity>)>;
 
 /// The connections that each of so many listeners can have without borrowed files.
 pub(super) fn connection_share(listener_count: usize) -> usize {
@@ -115,34 +107,30 @@ pub(super) async fn serve_connections(
 ) {
     let short_connections_max = SHORT_CONNECTIONS_MAX.min(share / 4);
     let mut connections = JoinSet::new();
-    let mut activities = OpenConnections::new();
+    let open_connections = OpenConnections::default();
     let mut loan = ClientFiles::of_process().begin_loan();
     loop {
         let wanted_count = (connections.len() + 1 + short_connections_max).min(CONNECTIONS_MAX);
         let connections_max = share + loan.resize(wanted_count.saturating_sub(share));
-        let keep_alive_max = connections_max - short_connections_max;
-        if activities.len() >= connections_max {
-            close_longest_idle(&mut activities);
+        open_connections.set_kept_max(connections_max - short_connections_max);
+        if open_connections.count() >= connections_max {
+            open_connections.close_longest_idle();
         }
         let has_capacity = connections.len() < connections_max;
         tokio::select! {
             () = wait_for_stop(&mut stop) => break,
             Some(result) = connections.join_next_with_id() => {
                 let id = result.map_or_else(|error| error.id(), |(id, ())| id);
-                activities.remove(&id);
+                open_connections.remove(id);
             }
             () = sleep(EVICTION_RETRY_DELAY), if !has_capacity => {}
             accepted = socket.accept(), if has_capacity => match accepted {
-                Ok((stream, peer)) => {
-                    let short_connection = (connections.len() >= keep_alive_max).then_some(ShortConnection { keep_alive_max });
-                    let activity = Arc::new(ConnectionActivity::new());
-                    let connection = serve_connection(stream, peer, short_connection, Arc::clone(&activity), Arc::clone(&acceptor), stop.clone());
-                    let task = connections.spawn(connection);
-                    activities.insert(task.id(), (task, activity));
-                }
+                Ok((stream, peer)) => open_connections.add(|activity, short_connection| {
+                    connections.spawn(serve_connection(stream, peer, short_connection, activity, Arc::clone(&acceptor), stop.clone()))
+                }),
                 Err(error) => {
                     tracing::warn!(%error, "an HTTP connection could not be accepted");
-                    close_longest_idle(&mut activities);
+                    open_connections.close_longest_idle();
                     sleep(ACCEPT_RETRY_DELAY).await;
                 }
             },
@@ -154,16 +142,6 @@ pub(super) async fn serve_connections(
     let _ = timeout(STOP_TIMEOUT, drain_connections).await;
 }
 
-/// Closes the connection that has been idle longest, if any is idle.
-fn close_longest_idle(activities: &mut OpenConnections) {
-    let idle_times =
-        activities.iter().filter_map(|(id, (_, activity))| Some((activity.idle_from()?, *id)));
-    let longest_idle = idle_times.min().filter(|(from, _)| *from <= Instant::now());
-    if let Some((task, _)) = longest_idle.and_then(|(_, id)| activities.remove(&id)) {
-        task.abort();
-    }
-}
-
 async fn serve_connection(
     stream: TcpStream,
     peer: SocketAddr,
@@ -172,11 +150,13 @@ async fn serve_connection(
     acceptor: Arc<HttpAcceptor>,
     mut stop: watch::Receiver<bool>,
 ) {
+    let _counted = acceptor.connection_count.count_until_dropped();
     // The bytes of a TLS handshake are seen only here. A new socket can count as readable without any.
     let mut first_byte = [0];
     tokio::select! {
         biased;
-        result = timeout(HEADER_TIMEOUT, stream.peek(&mut first_byte)) => if result.is_err() { return },
+        _ = stream.peek(&mut first_byte) => {}
+        () = activity.wait_until_expired() => return,
         () = wait_for_stop(&mut stop) => return,
     }
     activity.note_read();
@@ -191,23 +171,31 @@ async fn serve_connection(
     let request_activity = Arc::clone(&activity);
     let next_request_turn = Arc::new(NextRequestTurn::default());
     let turn_for_responses = Arc::clone(&next_request_turn);
+    let unsent_bytes = Arc::new(UnsentBytes::default());
+    let unsent_for_responses = Arc::clone(&unsent_bytes);
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(Arc::clone(&connection_info));
         request.extensions_mut().insert(shutdown.clone());
-        short_connection.map(|marker| request.extensions_mut().insert(marker));
+        short_connection.clone().map(|marker| request.extensions_mut().insert(marker));
         let response = router.call(request);
-        let activity = Arc::clone(&request_activity);
-        activity.note_request();
+        let request = request_activity.begin_request();
         let next_request_turn = Arc::clone(&turn_for_responses);
-        response.inspect(move |result: &Result<Response, Infallible>| {
-            let Ok(response) = result.as_ref().map_err(|never| *never);
+        let unsent_bytes = Arc::clone(&unsent_for_responses);
+        let (short_connection, shutdown) = (short_connection.clone(), shutdown.clone());
+        response.map(move |Ok(mut response): Result<Response, Infallible>| {
             if let Some(queue) = response.extensions().get::<TurnQueue>() {
                 next_request_turn.enqueue(queue);
             }
-            // A response of unknown length, such as a watch, is in progress even while it sends nothing.
-            if response.size_hint().exact().is_some() {
-                activity.note_response();
+            if shutdown.is_set() || short_connection.is_some_and(|connection| !connection.is_kept())
+            {
+                let close = HeaderValue::from_static("close");
+                response.headers_mut().insert(header::CONNECTION, close);
             }
+            Ok::<_, Infallible>(response.map(|body| PacedBody {
+                body,
+                unsent_bytes,
+                _request: request,
+            }))
         })
     });
     if let Err(error) = sockets::set_stream_options(&stream) {
@@ -218,23 +206,24 @@ async fn serve_connection(
         stream: acceptor.security.accept(stream),
         acceptor,
         connection_info: info_for_handshake,
-        activity,
+        activity: Arc::clone(&activity),
         next_request_turn,
+        unsent_bytes,
     };
     let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .keep_alive(short_connection.is_none())
-        .header_read_timeout(HEADER_TIMEOUT)
+        // hyper's limit would include the time between two requests.
+        .header_read_timeout(None)
         .max_headers(HEADERS_MAX)
         .max_buf_size(HEAD_BYTES_MAX)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = std::pin::pin!(connection);
     let result = tokio::select! {
-        result = connection.as_mut() => result,
         () = wait_for_stop(&mut stop) => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
+        result = connection.as_mut() => result,
+        () = activity.wait_until_expired() => return,
     };
     if let Err(error) = result {
         tracing::debug!(%peer, %error, "an HTTP connection ended early");
@@ -248,6 +237,7 @@ struct IdentifiedStream {
     connection_info: Arc<ConnectionInfo>,
     activity: Arc<ConnectionActivity>,
     next_request_turn: Arc<NextRequestTurn>,
+    unsent_bytes: Arc<UnsentBytes>,
 }
 
 impl AsyncRead for IdentifiedStream {
@@ -256,7 +246,7 @@ impl AsyncRead for IdentifiedStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Self { stream, acceptor, connection_info, activity, next_request_turn } =
+        let Self { stream, acceptor, connection_info, activity, next_request_turn, .. } =
             self.get_mut();
         ready!(next_request_turn.poll_turn(cx));
         let read_result = ready!(Pin::new(&mut *stream).poll_read(cx, buffer));
@@ -274,7 +264,6 @@ impl AsyncWrite for IdentifiedStream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.activity.note_write();
         Pin::new(&mut self.get_mut().stream).poll_write(cx, bytes)
     }
 
@@ -283,7 +272,6 @@ impl AsyncWrite for IdentifiedStream {
         cx: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.activity.note_write();
         Pin::new(&mut self.get_mut().stream).poll_write_vectored(cx, parts)
     }
 
@@ -293,9 +281,10 @@ impl AsyncWrite for IdentifiedStream {
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Self { stream, activity, .. } = self.get_mut();
+        let Self { stream, activity, unsent_bytes, .. } = self.get_mut();
         let flush_result = ready!(Pin::new(stream).poll_flush(cx));
         activity.note_flush();
+        unsent_bytes.note_flush();
         Poll::Ready(flush_result)
     }
 

@@ -15,7 +15,6 @@ use tokio::time::{Instant, timeout_at};
 
 use super::connections::{BODY_BYTES_MAX, BODY_TIMEOUT};
 use super::response::HttpError;
-use super::site_check::check_host_name;
 use crate::text_normalization::{self, Text};
 
 /// The slowest transfer of a request body that counts as progress.
@@ -42,17 +41,6 @@ where
         extract_result
             .map(Self)
             .map_err(|rejection| HttpError::bad_request(format!("{rejection}.")))
-    }
-}
-
-/// Requires a host name of this node, which pages of other sites cannot have.
-pub(super) struct KnownHost;
-
-impl<S: Sync> FromRequestParts<S> for KnownHost {
-    type Rejection = HttpError;
-
-    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Self, HttpError> {
-        check_host_name(&parts.headers, &parts.extensions).map(|()| Self)
     }
 }
 

@@ -4,6 +4,7 @@ pub(super) mod audit_entry;
 pub(super) mod audit_trail;
 pub(super) mod change_filter;
 pub(super) mod committed_log;
+pub(super) mod deleted_names;
 pub(super) mod diff;
 mod event_summary;
 pub(super) mod log_index;

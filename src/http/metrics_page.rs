@@ -403,6 +403,13 @@ fn add_yakt_metrics(page: &mut MetricsPage, context: &HttpContext) {
     });
     let help = "Closed connections of the Kafka listeners, by reason";
     page.add_metric("yakt_connections_closed_total", "counter", help, closed_connections);
+    let http_connections = single_series(metrics.http.connections.get() as f64);
+    let help = "Open connections on the HTTP listeners";
+    page.add_metric("yakt_http_connections", "gauge", help, http_connections);
+    let programs = [("poll", &metrics.http.polls), ("stream", &metrics.http.streams)]
+        .map(|(kind, count)| (label_pair("kind", kind), count.get() as f64));
+    let help = "Programs that wait for changes, in a poll of /v1/deltas or a stream of /v1/watch";
+    page.add_metric("yakt_http_waiting_programs", "gauge", help, programs);
     let help = "Successful authentications, including reauthentications";
     page.add_metric(
         "yakt_logins_total",

@@ -24,8 +24,10 @@ pub(super) const TIME: HeaderName = HeaderName::from_static("yakt-time");
 /// `true`: the response is the full state, not a difference.
 const FULL: HeaderName = HeaderName::from_static("yakt-full");
 
-/// Approximate size of the pieces of a long response.
-const CHUNK_BYTES: usize = 64 * 1024;
+/// The memory for a piece of a long response. A client that reads slowly holds one piece.
+const CHUNK_BYTES: usize = 16 * 1024;
+/// A piece ends when it has less room than this, so that the next element seldom makes it grow.
+const ELEMENT_BYTES: usize = 1024;
 
 /// A response: 200, JSON, and the state that it describes.
 pub(super) struct JsonReply<T> {
@@ -93,24 +95,28 @@ pub(super) struct BodyStream(mpsc::Sender<Bytes>);
 
 impl BodyStream {
     /// Writes the whole body, with commas between the elements. They are created as the client reads.
-    pub(super) async fn write(
+    pub(super) async fn write<T>(
         self,
         prefix: &[u8],
-        elements: impl Iterator<Item = Bytes>,
+        elements: impl Iterator<Item = T>,
+        write_element: impl Fn(T, &mut Vec<u8>),
         suffix: &[u8],
     ) {
-        let mut chunk = prefix.to_vec();
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+        chunk.extend(prefix);
         for (index, element) in elements.enumerate() {
             if index > 0 {
                 chunk.push(b',');
             }
-            chunk.extend_from_slice(&element);
-            if chunk.len() >= CHUNK_BYTES {
+            write_element(element, &mut chunk);
+            if chunk.len() + ELEMENT_BYTES > CHUNK_BYTES {
+                chunk.shrink_to(CHUNK_BYTES);
                 let _ = self.0.send(mem::take(&mut chunk).into()).await;
                 // No piece is made ahead, because thousands of responses can wait for their turn.
                 if self.0.reserve().await.is_err() {
                     return;
                 }
+                chunk.reserve_exact(CHUNK_BYTES);
             }
         }
         chunk.extend(suffix);
@@ -258,5 +264,27 @@ impl IntoResponse for HttpError {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         }
         response
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::StreamExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn long_response_comes_in_pieces_that_a_slow_reader_can_hold() {
+        let write_number =
+            |number: u32, chunk: &mut Vec<u8>| chunk.extend(number.to_string().bytes());
+        let write =
+            async move |body: BodyStream| body.write(b"[", 0..20_000, write_number, b"]").await;
+        let body = stream_json(true, end_stamp(&Image::default()), write).into_body();
+        let pieces: Vec<_> = body.into_data_stream().map(Result::unwrap).collect().await;
+        let numbers: Vec<u32> = serde_json::from_slice(&pieces.concat()).unwrap();
+        assert!(numbers.into_iter().eq(0..20_000));
+        for piece in pieces {
+            assert!(piece.try_into_mut().unwrap().capacity() <= 16 * 1024);
+        }
     }
 }

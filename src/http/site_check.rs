@@ -69,8 +69,8 @@ pub(super) fn check_host_name(
         return Ok(());
     }
     let text = format!(
-        "{requested_host:?} is not a known name of this node. Use an IP address, localhost or {}, or add the name to \
-         advertised.listeners. A proxy in front may send one of these as Host.",
+        "{requested_host:?} is not a known name of this node. Use an IP address, localhost or {}, or use https. \
+         A proxy in front may send one of these names as Host.",
         host_name()
     );
     Err(HttpError::new(StatusCode::FORBIDDEN, text))

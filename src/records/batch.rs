@@ -222,6 +222,19 @@ impl Batch {
         Ok(records)
     }
 
+    /// Works like `decode`, but only for the records of these types. It passes over the others.
+    pub(crate) fn decode_types(&self, keys: &[i16]) -> Result<Vec<Record>, DecodeError> {
+        let mut records = Vec::new();
+        for raw_record in self.raw_records().take_while(|_| !self.is_control()) {
+            let raw_record = raw_record?;
+            let (key, _) = super::read_header(&mut RecordReader::new(raw_record.value))?;
+            if i16::try_from(key).is_ok_and(|key| keys.contains(&key)) {
+                records.push(raw_record.decode()?);
+            }
+        }
+        Ok(records)
+    }
+
     /// The control records; empty for a data batch.
     pub fn decode_control(&self) -> Result<Vec<ControlRecord>, DecodeError> {
         if !self.is_control() {

@@ -258,6 +258,12 @@ macro_rules! records {
         }
 
         $(
+            impl $record {
+                /// Kafka's number of this record type.
+                #[allow(dead_code, reason = "only some types are searched for")]
+                pub(crate) const KEY: i16 = $key;
+            }
+
             impl From<$record> for Record {
                 fn from(record: $record) -> Self {
                     Self::$variant(record)

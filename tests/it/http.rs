@@ -22,3 +22,4 @@ mod schema;
 mod sizes;
 mod v1;
 mod views_agree;
+mod waiting_polls;

@@ -12,6 +12,7 @@ use utoipa::ToSchema;
 use super::audit_entry::EntryJson;
 use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
+use super::deleted_names::DeletedNames;
 use super::log_index::{LogIndex, PART_BYTES, ReadBudget};
 use super::node_lag;
 use super::offset_or_time::{OffsetOrTime, PositionParser};
@@ -22,7 +23,7 @@ use crate::describe::ChangeDescription;
 use crate::environment::spawn_blocking;
 use crate::http::HttpContext;
 use crate::http::csv_format::{AUDIT, CsvRequested};
-use crate::http::extractors::{CheckedExtractor, KnownHost, parse_flag};
+use crate::http::extractors::{CheckedExtractor, parse_flag};
 use crate::http::query_parameters::query_parameters;
 use crate::http::query_warnings::QueryWarnings;
 use crate::http::response::{HttpError, JsonReply, end_stamp, set_state_headers};
@@ -95,9 +96,9 @@ pub(crate) async fn get_audit(
     State(context): State<HttpContext>,
     Extension(past_states): Extension<PastStates>,
     Extension(index): Extension<LogIndex>,
+    Extension(names): Extension<DeletedNames>,
     Extension(SearchQueue(queue)): Extension<SearchQueue>,
     csv: Option<Extension<CsvRequested>>,
-    _: KnownHost,
     positions: PositionParser,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<AuditQuery>>,
 ) -> Result<Response, HttpError> {
@@ -126,7 +127,7 @@ pub(crate) async fn get_audit(
     };
     warn_of_lag(&context, [from, to], &positions.warnings).await;
     let published_state = context.current_state();
-    let log = Arc::new(CommittedLog::from_state(&published_state)?);
+    let log = Arc::new(CommittedLog::from_state(&published_state)?.with_names(names));
     log.wait_until_written().await;
     let warnings = positions.warnings;
     let resolve = {
@@ -263,6 +264,7 @@ impl AuditPages {
         } else {
             self.queue.run_without_limit(search).await
         }?;
+        self.log.warn_of_unknown_names(&self.warnings);
         match page.next {
             Some(next_offset) if range.is_ascending => {
                 self.remaining_range.start_offset = next_offset

@@ -151,6 +151,11 @@ impl ChangeFilter {
             && topics.iter().any(|topic| matches_pattern(&self.what.topic, topic))
     }
 
+    /// The texts with which the topic and the key of each matching change begin.
+    pub(crate) fn required_prefixes(&self) -> (&str, &str) {
+        (required_prefix(&self.what.topic), required_prefix(&self.what.key))
+    }
+
     /// Whether only changes of certain topics or resources match.
     pub(crate) fn selects_resource(&self) -> bool {
         self.what.topic.is_some() || self.what.key.is_some()
@@ -241,4 +246,9 @@ fn matches_pattern(pattern: &Option<String>, name: &str) -> bool {
         },
         None => name == pattern,
     })
+}
+
+/// The text with which all names begin that [`matches_pattern`] accepts.
+fn required_prefix(pattern: &Option<String>) -> &str {
+    pattern.as_deref().and_then(|pattern| pattern.split('*').next()).unwrap_or_default()
 }

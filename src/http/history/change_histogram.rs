@@ -9,11 +9,12 @@ use utoipa::ToSchema;
 
 use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
+use super::deleted_names::DeletedNames;
 use super::log_index::{ChangeCounts, LogIndex, ReadBudget};
 use super::offset_or_time::{OffsetOrTime, PositionParser};
 use super::work_queue::WorkQueue;
 use crate::http::HttpContext;
-use crate::http::extractors::{CheckedExtractor, KnownHost};
+use crate::http::extractors::CheckedExtractor;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply, end_stamp};
 use crate::ids::{Millis, Offset};
@@ -84,7 +85,7 @@ pub(crate) async fn get_timeline(
     State(context): State<HttpContext>,
     Extension(TimelineCounter(queue)): Extension<TimelineCounter>,
     Extension(index): Extension<LogIndex>,
-    _: KnownHost,
+    Extension(names): Extension<DeletedNames>,
     positions: PositionParser,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<TimelineQuery>>,
 ) -> Result<JsonReply<TimelineJson>, HttpError> {
@@ -101,7 +102,7 @@ pub(crate) async fn get_timeline(
     let (from, to) = (positions.parse_optional("from", from)?, positions.parse_optional("to", to)?);
     let state = context.current_state();
     let stamp = end_stamp(&state.image);
-    let log = CommittedLog::from_state(&state)?;
+    let log = CommittedLog::from_state(&state)?.with_names(names);
     log.wait_until_written().await;
     let count = move || {
         let time = |position| match position {
@@ -112,12 +113,17 @@ pub(crate) async fn get_timeline(
         };
         let to = to.map_or(Ok(now_ms), time)?;
         let from = from.map_or(Ok(to - DEFAULT_RANGE_MS), time)?;
-        count_changes(
+        let timeline = count_changes(
             &log,
             &TimelineRange { start_ms: from, end_ms: to.max(from + 1), slot_count },
             &filter,
             &index,
-        )
+        );
+        // The counts without a filter do not depend on names.
+        if filter != ChangeFilter::default() {
+            log.warn_of_unknown_names(&positions.warnings);
+        }
+        timeline
     };
     Ok(JsonReply { body: queue.run(count).await?, stamp })
 }

@@ -1,23 +1,28 @@
 //! The committed log of this node, for the routes that show history.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::Result;
 use imbl::Vector;
 
+use super::deleted_names::DeletedNames;
 use super::node_lag::NodeLag;
 use super::offset_or_time::OffsetOrTime;
 use crate::describe::ResourceNames;
+use crate::describe::resource_names::{NameSearch, NameSource, UNKNOWN_NAMES_WARNING};
 use crate::feed::PublishedState;
 use crate::feed::metadata_log::{EpochStart, LogHistory};
 use crate::feed::record_origin::LoggedBatch;
+use crate::feed::snapshot_file::Snapshot;
+use crate::http::query_warnings::QueryWarnings;
 use crate::http::response::HttpError;
 use crate::ids::{Epoch, Millis, Offset, Stamp};
 use crate::image::Image;
 
 /// Bytes of the log to read at a time.
-const READ_BYTES: usize = 1024 * 1024;
+pub(super) const READ_BYTES: usize = 1024 * 1024;
 /// Committed entries are on this node's disk within a moment. Maximum number of checks for them, with a pause
 /// in between.
 const POLL_ATTEMPTS_MAX: usize = 200;
@@ -27,6 +32,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 pub(crate) struct CommittedLog {
     history: Arc<dyn LogHistory>,
     pub(crate) resource_names: ResourceNames,
+    deleted_names: DeletedNames,
+    /// Whether a description of this log has lacked a name.
+    has_unknown_names: AtomicBool,
     /// The published image.
     pub(crate) image: Image,
     epoch_starts: Vector<EpochStart>,
@@ -46,11 +54,30 @@ impl CommittedLog {
         Ok(Self {
             history,
             resource_names,
+            deleted_names: DeletedNames::default(),
+            has_unknown_names: AtomicBool::new(false),
             image: state.image.clone(),
             epoch_starts,
             first_offset,
             end_stamp: end,
         })
+    }
+
+    /// The same log, for a reader that describes records and shares the names that it finds.
+    pub(crate) fn with_names(self, deleted_names: DeletedNames) -> Self {
+        Self { deleted_names, ..self }
+    }
+
+    /// Warns if a description of this log has lacked a name.
+    pub(crate) fn warn_of_unknown_names(&self, warnings: &QueryWarnings) {
+        if self.has_unknown_names.load(Relaxed) {
+            warnings.add(UNKNOWN_NAMES_WARNING.to_owned());
+        }
+    }
+
+    /// The stored snapshots after which the log has no gap, oldest first.
+    pub(super) fn snapshots(&self) -> Vec<Arc<Snapshot>> {
+        self.history.snapshots()
     }
 
     /// The first offset that is kept.
@@ -174,5 +201,17 @@ impl CommittedLog {
         let index =
             self.epoch_starts.binary_search_by_key(&epoch, |start: &EpochStart| start.epoch);
         self.epoch_starts.get(index.ok()?).map(|start| start.offset)
+    }
+}
+
+impl NameSource for CommittedLog {
+    fn newest_names(&self) -> &ResourceNames {
+        &self.resource_names
+    }
+
+    fn search(&self, offset: Offset, search: &mut NameSearch) -> Result<()> {
+        self.deleted_names.search(self, offset, search)?;
+        self.has_unknown_names.fetch_or(!search.missing.is_empty(), Relaxed);
+        Ok(())
     }
 }

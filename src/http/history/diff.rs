@@ -15,7 +15,7 @@ use super::state_builder::StateBuilder;
 use crate::describe;
 use crate::describe::ChangeDescription;
 use crate::http::HttpContext;
-use crate::http::extractors::{CheckedExtractor, KnownHost, require_field};
+use crate::http::extractors::{CheckedExtractor, require_field};
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply, end_stamp};
 
@@ -57,7 +57,6 @@ pub(crate) struct DiffJson {
 pub(crate) async fn get_diff(
     State(context): State<HttpContext>,
     Extension(states): Extension<PastStates>,
-    _: KnownHost,
     positions: PositionParser,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DiffQuery>>,
 ) -> Result<Response, HttpError> {

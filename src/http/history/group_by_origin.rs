@@ -9,11 +9,13 @@ use super::committed_log::CommittedLog;
 use super::event_summary::PartitionEffects;
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin, change_author};
 use crate::describe;
+use crate::describe::resource_names::NameSource;
 use crate::describe::{ChangeDescription, PreviousState, ResourceNames};
 use crate::feed::record_origin::LoggedBatch;
 use crate::ids::{BrokerId, Offset};
 use crate::image::Image;
 use crate::records::Record;
+use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
 
 impl CommittedLog {
@@ -23,16 +25,27 @@ impl CommittedLog {
         logged_batch: &LoggedBatch,
         filter: &ChangeFilter,
     ) -> Result<Vec<EntryJson>> {
-        let mut entries = batch_audit_entries(logged_batch, &self.resource_names, filter, None)?;
-        for entry in entries.iter_mut().filter(|entry| entry.because == Some(ELECTION)) {
-            let leaders = self.leader_at(entry.offset - 1).zip(self.leader_at(entry.offset));
-            entry.because = Some(match leaders {
-                Some((old_leader, leader)) if old_leader != leader => "controller failover",
-                Some(_) => "same controller elected again",
-                None => ELECTION,
-            });
+        let mut entries = batch_audit_entries(logged_batch, self, filter, None)?;
+        for entry in &mut entries {
+            entry.because = self.refine_reason(entry.because, entry.offset);
         }
         Ok(entries)
+    }
+
+    /// The reason for the entry at this offset. That of an election says whether the leader has changed.
+    pub(super) fn refine_reason(
+        &self,
+        reason: Option<&'static str>,
+        offset: Offset,
+    ) -> Option<&'static str> {
+        if reason != Some(ELECTION) {
+            return reason;
+        }
+        Some(match self.leader_at(offset - 1).zip(self.leader_at(offset)) {
+            Some((old_leader, leader)) if old_leader != leader => "controller failover",
+            Some(_) => "same controller elected again",
+            None => ELECTION,
+        })
     }
 
     /// The controller that has written this offset, if the log still has the first record of its epoch, which names it.
@@ -52,59 +65,69 @@ impl CommittedLog {
 /// The audit entries of a batch; with old values if the state before the batch is given.
 pub(super) fn batch_audit_entries(
     logged_batch: &LoggedBatch,
-    names: &ResourceNames,
+    names: &impl NameSource,
     filter: &ChangeFilter,
     image_before: Option<&Image>,
 ) -> Result<Vec<EntryJson>> {
     let mut entries = Vec::new();
     let is_selected = |origin: &RecordOrigin| filter.matches_origin(origin);
-    describe_by_origin(
-        logged_batch,
-        names,
-        image_before,
-        is_selected,
-        |OriginChanges { offset, record_count: count, origin, reason, records, mut changes }| {
-            changes.retain(|change| filter.matches_change(origin, change));
-            if !changes.is_empty() {
-                let effects =
-                    (!filter.selects_resource()).then(|| PartitionEffects::from_records(records));
-                entries.push(EntryJson::new(
-                    &logged_batch.batch,
-                    offset,
-                    count,
-                    (origin, reason),
-                    changes,
-                    effects,
-                ));
-            }
-        },
-    )?;
-    if logged_batch.origins.is_empty() {
-        entries.iter_mut().for_each(|entry| entry.because = None);
-    }
-    entries.retain(|entry| filter.matches_entry(entry));
+    let add = |OriginChanges { head, records, mut changes }: OriginChanges<'_>| {
+        changes.retain(|change| filter.matches_change(&head.origin, change));
+        let effects = || PartitionEffects::from_records(records);
+        entries.extend(head.to_entry(&logged_batch.batch, changes, filter, effects));
+    };
+    describe_by_origin(logged_batch, names, image_before, is_selected, add)?;
     Ok(entries)
 }
 
 /// The consecutive records of one origin.
 pub(super) struct OriginChanges<'a> {
-    offset: Offset,
-    /// Number of records, with control records.
-    record_count: u32,
-    records: &'a [Record],
-    reason: Option<&'static str>,
-    pub(super) origin: &'a RecordOrigin,
+    pub(super) head: EntryHead,
+    pub(super) records: &'a [Record],
     pub(super) changes: Vec<ChangeDescription>,
 }
 
-/// Describes the records of each wanted origin of a batch.
+/// What an entry has whatever the filter is.
+pub(super) struct EntryHead {
+    pub(super) offset: Offset,
+    /// Number of records, with control records.
+    record_count: u32,
+    pub(super) origin: RecordOrigin,
+    pub(super) reason: Option<&'static str>,
+}
+
+impl EntryHead {
+    /// The offset behind its last record.
+    pub(super) fn end_offset(&self) -> Offset {
+        self.offset + Offset::from(self.record_count)
+    }
+
+    /// The entry with the `changes` that a filter has selected, if it matches as a whole.
+    pub(super) fn to_entry(
+        &self,
+        batch: &Batch,
+        changes: Vec<ChangeDescription>,
+        filter: &ChangeFilter,
+        effects: impl FnOnce() -> PartitionEffects,
+    ) -> Option<EntryJson> {
+        if changes.is_empty() {
+            return None;
+        }
+        let effects = (!filter.selects_resource()).then(effects);
+        let cause = (&self.origin, self.reason);
+        let entry = EntryJson::new(batch, self.offset, self.record_count, cause, changes, effects);
+        filter.matches_entry(&entry).then_some(entry)
+    }
+}
+
+/// Describes the records of each wanted origin of a batch. Returns whether a name is unknown.
 pub(super) fn describe_by_origin(
     logged_batch: &LoggedBatch,
-    names: &ResourceNames,
+    names: &impl NameSource,
     image_before: Option<&Image>,
     is_selected: impl Fn(&RecordOrigin) -> bool,
     mut visit: impl FnMut(OriginChanges<'_>),
-) -> Result<()> {
+) -> Result<bool> {
     let LoggedBatch { batch, origins, .. } = logged_batch;
     // Apache's logs do not have origins.
     let unknown_origin = origins.is_empty().then(|| {
@@ -113,10 +136,11 @@ pub(super) fn describe_by_origin(
     });
     let origins = unknown_origin.as_ref().map_or(origins.as_slice(), |origin| origin.as_slice());
     if !origins.iter().any(|(_, origin)| is_selected(origin)) {
-        return Ok(());
+        return Ok(false);
     }
     let records = batch.decode()?;
     let control = batch.decode_control()?;
+    let (names, has_unknown_names) = names.names_for(batch, &records, image_before)?;
     let mut previous_state = image_before.map(PreviousState::new);
     let old_voters = image_before.map_or(&[][..], |image| &image.features().voters()[..]);
     let mut remaining_records = &*records;
@@ -138,21 +162,21 @@ pub(super) fn describe_by_origin(
             change_author(origin),
             since_offset,
             origin_records,
-            names,
+            &names,
             previous_state.as_mut(),
         ));
         if is_selected(origin) {
-            visit(OriginChanges {
+            let reason = change_reason(origin, batch, origin_records, &control);
+            let head = EntryHead {
                 offset: first_offset,
                 record_count: *count,
-                records: origin_records,
-                reason: change_reason(origin, batch, origin_records, &control),
-                origin,
-                changes,
-            });
+                origin: origin.clone(),
+                reason: reason.filter(|_| unknown_origin.is_none()),
+            };
+            visit(OriginChanges { head, records: origin_records, changes });
         }
     }
-    Ok(())
+    Ok(has_unknown_names)
 }
 
 /// The entries of a batch, in the format of `/v1/audit`.
@@ -163,7 +187,7 @@ pub fn audit_entries(logged_batch: &LoggedBatch, names: &ResourceNames) -> Resul
 /// Works like `audit_entries`, but with a filter, and with old values if the state before the batch is given.
 pub(crate) fn matching_audit_entries(
     logged_batch: &LoggedBatch,
-    names: &ResourceNames,
+    names: &impl NameSource,
     filter: &ChangeFilter,
     image_before: Option<&Image>,
 ) -> Result<Vec<Value>> {

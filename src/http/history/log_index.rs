@@ -56,6 +56,8 @@ pub(super) struct LogPart {
     origins: Vec<RecordOrigin>,
     /// The topics of each action. An empty name stands for changes of other resources.
     topics_by_action: BTreeMap<&'static str, Vec<Box<str>>>,
+    /// Whether a change has an id in place of its topic. Every search reads such a part, and warns of it.
+    has_unknown_names: bool,
     memory_bytes: usize,
 }
 
@@ -131,8 +133,10 @@ impl LogPart {
         let mut origins = Vec::new();
         let mut topics: BTreeMap<_, BTreeSet<Box<str>>> = BTreeMap::new();
         let default_filter = ChangeFilter::default();
+        let mut has_unknown_names = false;
         for logged_batch in &batches {
-            let add = |OriginChanges { origin, changes, .. }: OriginChanges<'_>| {
+            let add = |OriginChanges { head, changes, .. }: OriginChanges<'_>| {
+                let origin = &head.origin;
                 counts.add(
                     logged_batch.batch.time(),
                     changes.iter().filter(|change| default_filter.matches_change(origin, change)),
@@ -145,9 +149,9 @@ impl LogPart {
                     topics.entry(change.action).or_default().insert(topic.into());
                 }
             };
-            describe_by_origin(
+            has_unknown_names |= describe_by_origin(
                 logged_batch,
-                &log.resource_names,
+                log,
                 None,
                 |origin| default_filter.matches_origin(origin),
                 add,
@@ -166,6 +170,7 @@ impl LogPart {
             memory_bytes: size_of::<Self>() + texts + counts.0.len() * ITEM_BYTES,
             change_counts: counts,
             origins,
+            has_unknown_names,
             topics_by_action: topics
                 .into_iter()
                 .map(|(action, names)| (action, Vec::from_iter(names)))
@@ -177,7 +182,11 @@ impl LogPart {
     pub(super) fn may_match(&self, filter: &ChangeFilter) -> bool {
         (self.origins.len() > ORIGINS_MAX
             || self.origins.iter().any(|origin| filter.matches_origin(origin)))
-            && self.topics_by_action.iter().any(|(action, topics)| filter.may_match(action, topics))
+            && (self.has_unknown_names
+                || self
+                    .topics_by_action
+                    .iter()
+                    .any(|(action, topics)| filter.may_match(action, topics)))
     }
 }
 

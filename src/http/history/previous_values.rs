@@ -106,7 +106,7 @@ impl PreviousValues {
                 continue;
             };
             for described_entry in
-                batch_audit_entries(&logged_batch, &log.resource_names, filter, Some(image_before))?
+                batch_audit_entries(&logged_batch, log, filter, Some(image_before))?
             {
                 let Some(entry) =
                     batch_entries.iter_mut().find(|entry| entry.offset == described_entry.offset)

@@ -29,7 +29,6 @@ use crate::feed::PublishedState;
 use crate::http::HttpContext;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::HttpError;
-use crate::http::site_check::check_host_name;
 use crate::ids::{Millis, Stamp};
 use crate::image::Image;
 use crate::refusal;
@@ -90,7 +89,6 @@ impl FromRequestParts<HttpContext> for RequestedState {
         let Some(at_parameter) = at_parameter else {
             return Ok(Self { latest_state, past_state: None });
         };
-        check_host_name(&parts.headers, &parts.extensions)?;
         let Ok(positions) = PositionParser::from_request_parts(parts, context).await;
         let position = if is_now(&at_parameter) {
             OffsetOrTime::Offset(latest_state.image.end_offset())

@@ -5,13 +5,14 @@
 //! event that says so, and ids without an event keep its position current. A node that cannot judge the cursor ends
 //! the stream after a warning, and so does a listener at its limit of connections.
 
+mod log_part;
 mod shared_reader;
 
 use std::convert::Infallible;
+use std::mem;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{future, mem};
 
 use axum::Extension;
 use axum::body::Body;
@@ -26,18 +27,22 @@ use tokio::time::{Instant, timeout_at};
 
 use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
+use super::deleted_names::DeletedNames;
 use super::node_lag::{self, LEADER_TIMEOUT, NodeLag};
 use super::previous_values::PreviousValues;
 use super::state_at::PastStates;
+use crate::describe::resource_names::UNKNOWN_NAMES_WARNING;
 use crate::http::HttpContext;
-use crate::http::connections::{ShortConnection, ShutdownSignal};
-use crate::http::extractors::{CheckedExtractor, KnownHost, parse_flag};
+use crate::http::connections::ShutdownSignal;
+use crate::http::extractors::{CheckedExtractor, parse_flag};
+use crate::http::open_connections::ShortConnection;
 use crate::http::query_parameters::query_parameters;
 use crate::http::query_warnings::QueryWarnings;
 use crate::http::response::HttpError;
 use crate::http::v1::deltas::CURSOR_SCHEMA;
 use crate::http::v1::deltas::cursor::{ClientCursor, CursorWriter, DeltaPosition, exact_cursor};
 use crate::ids::{Epoch, Offset};
+use crate::metrics::GaugeGuard;
 
 pub(in crate::http) use shared_reader::SharedLogReader;
 use shared_reader::{QuorumUpdate, WatchUpdate};
@@ -72,20 +77,23 @@ pub(crate) async fn get_watch_stream(
     State(context): State<HttpContext>,
     Extension(reader): Extension<SharedLogReader>,
     Extension(past_states): Extension<PastStates>,
+    Extension(names): Extension<DeletedNames>,
     Extension(warnings): Extension<QueryWarnings>,
     short_connection: Option<Extension<ShortConnection>>,
     shutdown: Option<Extension<ShutdownSignal>>,
-    _: KnownHost,
     headers: HeaderMap,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<WatchQuery>>,
 ) -> Result<Response, HttpError> {
     query.filter.validate()?;
     let has_before = parse_flag("before", query.before)?;
     let folds = parse_flag("fold", query.fold)?.unwrap_or(false);
-    let last_event_id =
-        headers.get("last-event-id").and_then(|id| id.to_str().ok().map(str::to_owned));
-    let last_id = last_event_id.or(query.after);
-    let cursor = last_id.as_deref().map(parse_event_id).transpose()?;
+    // Some clients send the header before they have an id.
+    let last_event_id = headers.get("last-event-id").and_then(|id| id.to_str().ok());
+    let (id_source, last_id) = match last_event_id.filter(|id| !id.is_empty()) {
+        Some(id) => ("Last-Event-ID", Some(id.to_owned())),
+        None => ("after", query.after),
+    };
+    let cursor = last_id.as_deref().map(|id| parse_event_id(id_source, id)).transpose()?;
     let has_exact_ids = parse_flag("cursors", query.cursors)?
         .unwrap_or_else(|| cursor.is_some_and(ClientCursor::is_exact));
     let position = find_position(&context, cursor).await;
@@ -100,22 +108,25 @@ pub(crate) async fn get_watch_stream(
     let ids = EventIds { cursors: CursorWriter::new(&state), is_exact: has_exact_ids };
     // The client keeps its own cursor until it gets a change or `reset`.
     let first_id = last_id.or_else(|| position.map(|position| ids.at_offset(position)));
-    let retry = if short_connection.is_some() { OVERLOAD_RECONNECT_DELAY } else { RECONNECT_DELAY };
+    let refusal = short_connection.and_then(|connection| connection.keep().err());
+    let retry = if refusal.is_some() { OVERLOAD_RECONNECT_DELAY } else { RECONNECT_DELAY };
     let hello = encode_event("hello", first_id.as_deref(), &quorum);
     if let Some(lag) = lag {
         lag.warn(&warnings);
     }
     let warning = lag.map(|lag| warning_event(first_id.as_deref(), lag.text()));
     let retry = format!("retry: {}\n", retry.as_millis());
-    let overload_end = short_connection.map(|connection| {
-        [warning_event(first_id.as_deref(), &connection.reason()), format!("{retry}\n").into()]
-    });
-    let updates = reader.subscribe(&context);
+    let overload_end = refusal
+        .as_ref()
+        .map(|reason| [warning_event(first_id.as_deref(), reason), format!("{retry}\n").into()]);
+    let updates = reader.subscribe(&context, names);
     // This update may be slightly older than `hello`. The next event may then repeat something, but never
     // contradicts it.
     let last_quorum_update = updates.borrow().quorum.clone();
     let hello = [retry.into(), hello];
-    let watcher = position.filter(|_| short_connection.is_none()).map(|position| Watcher {
+    let watcher = position.filter(|_| refusal.is_none()).map(|position| Watcher {
+        _counted: context.metrics.http.streams.count_until_dropped(),
+        has_warned_of_names: false,
         updates,
         reader,
         filter: query.filter,
@@ -141,12 +152,7 @@ pub(crate) async fn get_watch_stream(
         watcher.next_event().await.map(|next_event| (next_event, Some(watcher)))
     });
     // A response without an end would delay the shutdown of the node.
-    let stop = async {
-        match shutdown {
-            Some(Extension(ShutdownSignal(mut stop))) => drop(stop.wait_for(|stop| *stop).await),
-            None => future::pending().await,
-        }
-    };
+    let stop = ShutdownSignal::wait(shutdown.map(|Extension(signal)| signal));
     let events =
         stream::iter(hello.into_iter().chain(warning).chain(overload_end.into_iter().flatten()))
             .chain(change_events.take_until(stop))
@@ -160,10 +166,10 @@ pub(crate) async fn get_watch_stream(
     Ok((response_headers, Body::from_stream(events)).into_response())
 }
 
-fn parse_event_id(text: &str) -> Result<ClientCursor, HttpError> {
+fn parse_event_id(source: &str, text: &str) -> Result<ClientCursor, HttpError> {
     let cursor = ClientCursor::parse(text).filter(|_| !text.starts_with('-'));
     cursor.ok_or_else(|| {
-        HttpError::bad_request("after must be an end offset, or the id of an event.")
+        HttpError::bad_request(format!("{source} must be an end offset, or the id of an event."))
     })
 }
 
@@ -243,6 +249,9 @@ struct Watcher {
     /// Interval of events, or of ids without an event.
     heartbeat_interval: Duration,
     next_heartbeat: Instant,
+    /// Whether the client knows that changes lack a name.
+    has_warned_of_names: bool,
+    _counted: GaugeGuard,
 }
 
 impl Watcher {
@@ -317,11 +326,22 @@ impl Watcher {
         log: &Arc<CommittedLog>,
         ids: &EventIds,
     ) -> Option<(Bytes, Offset)> {
-        let (reader, from, filter) = (&self.reader, self.next_offset, &self.filter);
-        match &mut self.previous_values {
-            Some(values) => reader.render_with_old_values(from, log, filter, values, ids).await,
-            None => reader.render_next_part(from, log, filter, self.should_fold_entries, ids).await,
+        let part = self.reader.part_at(self.next_offset, log).await.ok()?;
+        if part.has_unknown_names && !mem::replace(&mut self.has_warned_of_names, true) {
+            // Without an id, the client keeps its own.
+            return Some((warning_event(None, UNKNOWN_NAMES_WARNING), self.next_offset));
         }
+        let (filter, folds) = (&self.filter, self.should_fold_entries);
+        let text = match &mut self.previous_values {
+            // This text is not shared, so that other streams do not wait for a past state.
+            Some(values) => {
+                let entries = part.entries(filter, folds);
+                let (entries, _) = values.add_to_entries(entries, log, filter).await.ok()?;
+                part.render_entries(&entries, ids)
+            }
+            None => part.text(filter, folds, ids),
+        };
+        Some((text, part.end_offset))
     }
 }
 
@@ -333,13 +353,14 @@ struct Reset {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::future;
 
     use super::*;
     use crate::feed::PublishedState;
     use crate::feed::metadata_log::tests::{Store, test_batch};
     use crate::feed::metadata_log::{LogHistory, MetadataLog};
     use crate::ids::BrokerId;
+    use crate::metrics::Gauge;
 
     const EPOCH: Epoch = 1;
 
@@ -348,7 +369,10 @@ mod tests {
         let batches = (0..records).map(|offset| test_batch(offset, EPOCH, 1)).collect();
         let history = Arc::new(Store(batches)) as Arc<dyn LogHistory>;
         let tail = MetadataLog::new(end, [], history);
-        Arc::new(WatchUpdate::from(&PublishedState { log: tail, ..state_with_leader() }))
+        Arc::new(WatchUpdate::new(
+            &PublishedState { log: tail, ..state_with_leader() },
+            DeletedNames::default(),
+        ))
     }
 
     fn state_with_leader() -> PublishedState {
@@ -377,6 +401,8 @@ mod tests {
             next_offset: 0,
             heartbeat_interval,
             next_heartbeat,
+            has_warned_of_names: false,
+            _counted: Arc::<Gauge>::default().count_until_dropped(),
         }
     }
 
@@ -404,7 +430,8 @@ mod tests {
 
     #[tokio::test]
     async fn watcher_without_leader_repeats_a_warning() {
-        let update = Arc::new(WatchUpdate::from(&PublishedState::default()));
+        let update =
+            Arc::new(WatchUpdate::new(&PublishedState::default(), DeletedNames::default()));
         let (_update_sender, updates) = watch_channel::channel(update);
         let mut watcher = test_watcher(updates, Duration::from_millis(10));
         for name in ["quorum", "warning", "warning"] {
@@ -420,13 +447,7 @@ mod tests {
         let mut watcher = test_watcher(updates, Duration::from_millis(30));
         let newer_update = idle_update(10, 10);
         let log = newer_update.log.as_ref().expect("it has a log");
-        let ids = EventIds { cursors: newer_update.cursors.clone(), is_exact: false };
-        let rendered_text = watcher
-            .reader
-            .render_next_part(0, log, &ChangeFilter::default(), false, &ids)
-            .await
-            .expect("it can be read");
-        assert_eq!(rendered_text.1, 10);
+        assert_eq!(watcher.reader.part_at(0, log).await.expect("it can be read").end_offset, 10);
         let commits = async {
             tokio::task::yield_now().await;
             update_sender.send_replace(Arc::clone(&newer_update));

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::extract::{Extension, State};
 use axum::response::Response;
+use futures::future::Either;
 
 use crate::http::HttpContext;
 use crate::http::extractors::{JsonObject, LenientFields, require_field};
@@ -15,7 +16,7 @@ use crate::http::v1::deltas::cursor::{ClientCursor, CursorWriter, DeltaPosition}
 use crate::http::v1::deltas::json_cache::JsonCache;
 use crate::http::v1::deltas::poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
 use crate::http::v1::deltas::{
-    DeltaCursor, Since, cursor_from_offset, cursor_from_time, to_json_bytes,
+    DeltaCursor, Since, cursor_from_offset, cursor_from_time, write_json,
 };
 use crate::ids::Millis;
 use crate::image::{ChangedObject, DeletedObject, Image, ObjectChange, ObjectKinds};
@@ -174,24 +175,22 @@ async fn write_records_by_key(
     records_by_key: BTreeMap<String, RecordJson>,
     body: BodyStream,
 ) {
-    let sorted_entries = records_by_key.into_iter().map(|record| encode_entry(record).into());
-    let large_entries =
-        image.changed_since(since.after_offset, large_object_kinds()).map(|change| {
-            cache.get_or_encode(image, &change, || {
-                let records = record_json::change_records(image, &change);
-                encode_entry(
-                    records.into_iter().next().expect("a topic or a partition has one record"),
-                )
-            })
-        });
-    body.write(b"{", sorted_entries.chain(large_entries), b"}").await;
+    let changes = image.changed_since(since.after_offset, large_object_kinds());
+    let entries = records_by_key.into_iter().map(Either::Left).chain(changes.map(Either::Right));
+    let write = |entry: Either<_, ObjectChange<'_>>, chunk: &mut Vec<u8>| match entry {
+        Either::Left(record) => write_entry(record, chunk),
+        Either::Right(change) => cache.write(image, &change, chunk, |chunk| {
+            let record = record_json::change_records(image, &change).into_iter().next();
+            write_entry(record.expect("a topic or a partition has one record"), chunk);
+        }),
+    };
+    body.write(b"{", entries, write, b"}").await;
 }
 
-fn encode_entry((key, record): KeyedRecordJson) -> Vec<u8> {
-    let mut entry = to_json_bytes(&key);
-    entry.push(b':');
-    entry.extend(to_json_bytes(&record));
-    entry
+fn write_entry((key, record): KeyedRecordJson, output: &mut Vec<u8>) {
+    write_json(&key, output);
+    output.push(b':');
+    write_json(&record, output);
 }
 
 /// Whether a topic or a partition of the same name exists now.

@@ -27,12 +27,13 @@ use utoipa::ToSchema;
 
 use crate::feed::PublishedState;
 use crate::http::HttpContext;
-use crate::http::connections::ShortConnection;
+use crate::http::connections::ShutdownSignal;
 use crate::http::deferred_response;
 use crate::http::extractors::CheckedExtractor;
-use crate::http::history::node_lag::{self, LEADER_TIMEOUT};
+use crate::http::history::node_lag::{self, NodeLag};
 use crate::http::history::offset_or_time::UNIX_SECONDS;
 use crate::http::history::state_at::RequestedState;
+use crate::http::open_connections::ShortConnection;
 use crate::http::query_parameters::query_parameters;
 use crate::http::query_warnings::QueryWarnings;
 use crate::http::response;
@@ -51,8 +52,13 @@ const TIME_SLACK_MS: Millis = 1000;
 const CLOCK_SKEW_MAX_MS: Millis = 24 * 60 * 60 * 1000;
 /// Largest value of `wait`.
 const WAIT_SECONDS_MAX: u64 = 60;
-/// A poll is answered within this time, because proxies end a request after 60 seconds by default.
-const RESPONSE_TIME_MAX: Duration = Duration::from_secs(55);
+/// A longer `wait` ends after this time.
+const WAIT_TIME_MAX: Duration = Duration::from_secs(45);
+/// The check of the leader after a wait ends this long after the request. Debian's HAProxy gives up after 50 seconds, and
+/// other proxies after 60.
+const RESPONSE_TIME_MAX: Duration = Duration::from_secs(48);
+/// The warning for a poll that a stop ends, and the error for a later one.
+const STOP_TEXT: &str = "This node is stopping. Use another node.";
 /// Maximum number of changes in a response. Those of one record stay together, even beyond it.
 const CHANGES_MAX: usize = 100_000;
 /// After more deletions between two pages, a reader of the full state has to start again.
@@ -199,7 +205,7 @@ query_parameters! {
         after: Option<String> = Schema(CURSOR_SCHEMA),
         /// A time in place of an offset: milliseconds since 1970, RFC 3339, or how long ago, like -2h.
         since: Option<String> = Schema(r#"{"anyOf": [{"type": "integer"}, {"type": "string"}]}"#),
-        /// Seconds to wait for a change if there is none. It may be 60, but the wait ends after 50.
+        /// Seconds to wait for a change if there is none. It may be 60, but the wait ends after 45.
         wait: Option<String> = Range(0, WAIT_SECONDS_MAX as i64),
         /// Only these, separated by commas: feature, broker, controller, topic, partition, config, quota, producer_ids,
         /// acl, credential, token.
@@ -234,10 +240,11 @@ pub(crate) async fn get_deltas(
     Extension(scheduler): Extension<PollScheduler>,
     Extension(warnings): Extension<QueryWarnings>,
     short_connection: Option<Extension<ShortConnection>>,
+    shutdown: Option<Extension<ShutdownSignal>>,
     requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DeltasQuery>>,
 ) -> Result<Response, HttpError> {
-    let deadline = Instant::now() + RESPONSE_TIME_MAX - LEADER_TIMEOUT;
+    let started_at = Instant::now();
     let cursor = match (&query.after, &query.since) {
         (Some(_), Some(_)) => return Err(HttpError::bad_request("Give after or since, not both.")),
         (Some(after_text), None) => {
@@ -288,25 +295,37 @@ pub(crate) async fn get_deltas(
             compute_delta_page(&scheduler, past.image.clone(), cursor, kinds, limit).await?;
         return Ok(past.keep_until_sent(stream_page(&context, &scheduler, image, page)));
     }
-    let refused_wait = short_connection.filter(|_| wait > 0);
-    let wait = Duration::from_secs(if refused_wait.is_some() { 0 } else { wait });
-    let wait = wait.min(deadline.saturating_duration_since(Instant::now()));
+    let shutdown = shutdown.map(|Extension(signal)| signal);
+    let wait_refusal = match short_connection {
+        _ if wait == 0 => None,
+        _ if is_stopping(&context, shutdown.as_ref()) => Some(STOP_TEXT.to_owned()),
+        connection => connection.and_then(|connection| connection.keep().err()),
+    };
+    let wait = Duration::from_secs(if wait_refusal.is_some() { 0 } else { wait });
+    let wait = wait.min(WAIT_TIME_MAX.saturating_sub(started_at.elapsed()));
     Ok(deferred_response::defer(async move {
+        let _counted = (!wait.is_zero()).then(|| context.metrics.http.polls.count_until_dropped());
         let compute_page = |image| compute_delta_page(&scheduler, image, cursor, kinds, limit);
+        let published = &context.published;
         let (is_empty, response) =
-            wait_for_changes(&scheduler, &context.published, kinds, wait, compute_page).await.map(
-                |(image, page)| (page.is_empty(), stream_page(&context, &scheduler, image, page)),
-            )?;
+            wait_for_changes(&scheduler, published, shutdown.as_ref(), kinds, wait, compute_page)
+                .await
+                .map(|(image, page)| {
+                    (page.is_empty(), stream_page(&context, &scheduler, image, page))
+                })?;
         // After an empty page, the program would ask again at once.
-        if let Some(connection) = refused_wait.filter(|_| is_empty) {
-            return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, connection.reason()));
+        if let Some(reason) = wait_refusal.filter(|_| is_empty) {
+            return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
-        // The node may have lost its leader during the wait.
-        if is_empty
-            && !wait.is_zero()
-            && let Err(lag) = Box::pin(node_lag::check_is_current(&context)).await
-        {
-            lag.warn(&warnings);
+        if is_empty && !wait.is_zero() {
+            if is_stopping(&context, shutdown.as_ref()) {
+                warnings.add(STOP_TEXT.to_owned());
+            } else {
+                // The node may have lost its leader during the wait.
+                let check = node_lag::check_is_current(&context);
+                let result = Box::pin(timeout_at(started_at + RESPONSE_TIME_MAX, check)).await;
+                result.unwrap_or(Err(NodeLag::Behind)).unwrap_or_else(|lag| lag.warn(&warnings));
+            }
         }
         // The connection of a waiting poll reads its next request in turn (`NextRequestTurn`).
         let queue = (!wait.is_zero()).then(|| Extension(scheduler.turns().clone()));
@@ -314,12 +333,17 @@ pub(crate) async fn get_deltas(
     }))
 }
 
-/// The result of `compute_page` as soon as it has changes, or when the wait is over. `compute_page` gets a copy
-/// of the image, because it may take long, and no new state can be published while the current one is
-/// borrowed.
+/// Whether the listener stops, or the node publishes no further state. A leader ends that before its listeners.
+fn is_stopping(context: &HttpContext, shutdown: Option<&ShutdownSignal>) -> bool {
+    shutdown.is_some_and(ShutdownSignal::is_set) || context.published.has_changed().is_err()
+}
+
+/// The result of `compute_page` as soon as it has changes, or when the wait is over or the node stops. `compute_page` gets
+/// a copy of the image, because it may take long, and no new state can be published while the current one is borrowed.
 async fn wait_for_changes<F: Future<Output = Result<(Image, DeltaPage), HttpError>>>(
     scheduler: &PollScheduler,
     published: &watch::Receiver<Arc<PublishedState>>,
+    shutdown: Option<&ShutdownSignal>,
     kinds: ObjectKinds,
     wait: Duration,
     compute_page: impl Fn(Image) -> F,
@@ -339,10 +363,14 @@ async fn wait_for_changes<F: Future<Output = Result<(Image, DeltaPage), HttpErro
             ((_, page), Some(changes)) if page.is_empty() => changes,
             (result, _) => return Ok(result),
         };
-        let change = timeout_at(deadline, changes.changed());
-        let result = scheduler.turns().resume_in_turn(pin!(change)).await;
-        // When the node stops, the response has what is known by then.
-        if !matches!(result, Ok(Ok(()))) || Instant::now() >= deadline {
+        let change = async {
+            tokio::select! {
+                result = timeout_at(deadline, changes.changed()) => matches!(result, Ok(Ok(()))),
+                () = ShutdownSignal::wait(shutdown.cloned()) => false,
+            }
+        };
+        let has_changed = scheduler.turns().resume_in_turn(pin!(change)).await;
+        if !has_changed || Instant::now() >= deadline {
             subscription = None;
         }
     }
@@ -515,20 +543,23 @@ fn stream_page(
             more: end.offset < end_offset,
             changes: Vec::new(),
         };
-        let mut prefix = to_json_bytes(&empty_page);
+        let mut prefix = Vec::new();
+        write_json(&empty_page, &mut prefix);
         let suffix = prefix.split_off(prefix.len() - "]}".len());
-        let changes = page.into_changes(&image).map(|change| {
-            cache.get_or_encode(&image, &change, || to_json_bytes(&change_to_json(&image, &change)))
-        });
-        body.write(&prefix, changes, &suffix).await;
+        let write_change = |change: ObjectChange<'_>, chunk: &mut Vec<u8>| {
+            cache.write(&image, &change, chunk, |chunk| {
+                write_json(&change_to_json(&image, &change), chunk)
+            });
+        };
+        body.write(&prefix, page.into_changes(&image), write_change, &suffix).await;
     });
     cursors.set_headers(&mut response, position, end_offset);
     scheduler.throttle_response_body(response)
 }
 
-/// Serializes one of YAKt's own structs.
-pub(in crate::http) fn to_json_bytes<T: Serialize>(value: &T) -> Vec<u8> {
-    serde_json::to_vec(value).expect("keys are text and no value can fail")
+/// Appends one of YAKt's own structs.
+pub(in crate::http) fn write_json<T: Serialize>(value: &T, output: &mut Vec<u8>) {
+    serde_json::to_writer(output, value).expect("keys are text and no value can fail");
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use yakt::rules::Caller;
 
 use super::client::{Client, TIMEOUT, send_raw_request};
 use super::node::Node;
+use crate::binary::{successful_stdout, yakt_command};
 use crate::requests;
 
 async fn create_topic(client: &Client, name: &str) {
@@ -28,7 +29,7 @@ fn change_texts(audit: &Value) -> Vec<&str> {
 
 #[tokio::test]
 async fn audit_lists_changes_and_authors_newest_first() {
-    let (node, client) = Node::start_with_client().await;
+    let (_node, client) = Node::start_with_client().await;
     for name in ["a", "b", "c"] {
         create_topic(&client, name).await;
     }
@@ -90,11 +91,6 @@ async fn audit_lists_changes_and_authors_newest_first() {
     ] {
         assert_eq!(client.get(&format!("/v1/audit?{bad_query}")).await.status, 400, "{bad_query}");
     }
-    let foreign_host = [("Host", "evil.example")];
-    assert_eq!(
-        send_raw_request(node.address(), "GET", "/v1/audit", &foreign_host, "").await.status,
-        403
-    );
 }
 
 #[tokio::test]
@@ -429,6 +425,15 @@ async fn watch_streams_changes_without_duplicates() {
     events.next_event().await;
     assert_eq!(events.next_change_text().await, (first_id, "created a".to_owned()));
 
+    // An empty header is none.
+    let query = format!("?action=topic&after={first_id}");
+    let mut events = Events::connect(&node, &query, "Last-Event-ID: \r\n").await;
+    events.next_event().await;
+    assert_eq!(events.next_change_text().await.1, "created b");
+    let bad_id = [("Last-Event-ID", "x")];
+    let refusal = send_raw_request(node.address(), "GET", "/v1/watch", &bad_id, "").await;
+    assert!(refusal.status == 400 && refusal.body.contains("Last-Event-ID must"), "{refusal:?}");
+
     // An id of another cluster.
     let mut stale_events = Events::connect(&node, "?after=1000000", "").await;
     stale_events.next_event().await;
@@ -438,6 +443,55 @@ async fn watch_streams_changes_without_duplicates() {
     // An answer without an end does not hold the node up.
     node.http.stop().await;
     while events.next_event().await.is_some() {}
+}
+
+#[tokio::test]
+async fn program_reads_the_history_under_the_name_of_a_service() {
+    let node = Node::start().await;
+    for path in ["watch", "audit", "timeline", "diff?from=0", "brokers?at=0", "deltas?at=0"] {
+        let program = [("Host", "controllers-yakt.kafka.svc:5012")];
+        let browser = [program[0], ("Accept-Language", "de")];
+        for (headers, status) in [(&program[..], 200), (&browser, 403)] {
+            let path = format!("/v1/{path}");
+            let response = send_raw_request(node.address(), "HEAD", &path, headers, "").await;
+            assert_eq!(response.status, status, "{path} {headers:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn deleted_topic_keeps_its_name_without_a_tombstone() {
+    let (node, client) = Node::start_with_client().await;
+    let fields = json!({"brokerId": 1, "brokerHost": "h", "brokerPort": 9092});
+    let body = json!({"name": "RegisterBrokerRecord", "fields": fields}).to_string();
+    assert_eq!(client.post("/register_broker", &body).await.status, 200);
+    node.submit_write(requests::create_topic_request("orders", 3, 1), 7).await;
+    let before_deletion = node.state_sender.borrow().image.end_offset();
+    node.submit_write(requests::delete_topic_request("orders"), 6).await;
+    let after_deletion = node.state_sender.borrow().image.end_offset();
+    while node.state_sender.borrow().image.complete_since() < after_deletion {
+        node.submit_write(requests::create_topic_request("ci", 7_000, 1), 7).await;
+        node.submit_write(requests::delete_topic_request("ci"), 6).await;
+    }
+
+    // The second request uses the index of the log.
+    for query in ["order=asc", "order=desc", "order=desc", "before=true"] {
+        let audit =
+            client.get(&format!("/v1/audit?topic=orders&action=topic.delete&{query}")).await;
+        assert_eq!(change_texts(&audit.json()), ["deleted orders"], "{query}");
+        assert_eq!(audit.header("YAKt-Warning"), None);
+    }
+    let timeline = client.get("/v1/timeline?topic=orders&action=topic.delete").await.json();
+    assert_eq!(timeline["slots"][0]["changes"], json!({"topic": 1}), "{timeline}");
+    let query = format!("?topic=orders&after={before_deletion}");
+    let mut events = Events::connect(&node, &query, "").await;
+    events.next_event().await;
+    assert_eq!(events.next_change_text().await.1, "deleted orders");
+    let address = format!("http://{}", node.address());
+    let args = ["tail", "--until", "now", "--topic", "orders", &address];
+    let mut tail = yakt_command(&std::env::temp_dir(), &args);
+    let output = tokio::task::spawn_blocking(move || tail.output()).await.unwrap().unwrap();
+    assert!(successful_stdout(output).contains("deleted orders"));
 }
 
 /// Requests that are decided together share a batch.
@@ -549,11 +603,6 @@ async fn past_states_and_diffs_are_served() {
             "{bad_query}"
         );
     }
-    let foreign_host = [("Host", "evil.example")];
-    assert_eq!(
-        send_raw_request(node.address(), "GET", "/v1/brokers?at=0", &foreign_host, "").await.status,
-        403
-    );
 
     let diff_texts = async |query: &str| {
         let diff = client.get(&format!("/v1/diff?{query}")).await.json();

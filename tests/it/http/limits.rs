@@ -10,6 +10,7 @@ use testkit::http::Watcher;
 use testkit::node::{CLUSTER, Node as NodeProcess};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
 use yakt::http::{BODY_BYTES_MAX, HEADERS_MAX};
 
 use super::client::{Client, TIMEOUT, send_raw_request};
@@ -147,30 +148,50 @@ async fn polls_and_streams_past_the_limit_get_the_reason() {
     streams[0].wait_for_bytes(b"news").await.unwrap();
 }
 
-#[tokio::test]
-async fn shutdown_completes_pending_responses() {
-    let mut node = Node::start().await;
-    // Each request under way watches what is published.
-    let watcher_count = || node.state_sender.receiver_count();
-    let idle_watcher_count = watcher_count();
-    let client = Client::connect(node.address()).await;
-    let next_offset = client.get("/v1/deltas").await.json()["next"].clone();
-    let path = format!("/v1/deltas?after={next_offset}&wait=1");
-    wait_until(|| watcher_count() == idle_watcher_count).await;
-    let poll = client.get(&path);
-    let stop = async {
-        wait_until(|| watcher_count() > idle_watcher_count).await;
-        node.http.stop().await;
-    };
-    let (response, ()) = tokio::join!(poll, stop);
-    assert_eq!(response.status, 200);
+/// Sends a request on a connection that stays open, and returns its whole response, which comes in chunks.
+async fn exchange(connection: &mut TcpStream, path: &str) -> String {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
+    connection.write_all(request.as_bytes()).await.unwrap();
+    let mut response = Vec::new();
+    while !response.ends_with(b"\r\n0\r\n\r\n") {
+        let count = timeout(TIMEOUT, connection.read_buf(&mut response)).await.unwrap().unwrap();
+        assert!(count > 0, "it is closed after {:?}", String::from_utf8_lossy(&response));
+    }
+    String::from_utf8(response).unwrap()
 }
 
-async fn wait_until(condition: impl Fn() -> bool) {
-    let poll = async {
-        while !condition() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
+#[tokio::test]
+async fn idle_connections_give_way_only_to_polls_and_streams() {
+    const KEPT_CONNECTIONS: usize = FEW_CONNECTIONS / 4 * 3;
+    let directory = temp_directory();
+    let (_node, address) = start_with_file_limit(directory.path(), FEW_FILES);
+    let full_state = "/v1/deltas?kinds=topic";
+    let mut idle_connections = Vec::new();
+    loop {
+        let mut connection = TcpStream::connect(address).await.unwrap();
+        if !exchange(&mut connection, full_state).await.contains("connection: close") {
+            idle_connections.push(connection);
+        } else if idle_connections.len() == KEPT_CONNECTIONS {
+            break;
         }
+        assert!(idle_connections.len() <= KEPT_CONNECTIONS);
+    }
+    // A connection counts as idle two seconds after its response.
+    sleep(Duration::from_millis(2_100)).await;
+    let client = Client::connect(address).await;
+    let poll =
+        format!("{full_state}&wait=30&after={}", client.get(full_state).await.metadata_offset());
+    let mut program = TcpStream::connect(address).await.unwrap();
+    let others = async {
+        assert_eq!(idle_connections[0].read(&mut [0]).await.unwrap(), 0);
+        let mut stream = open_streams(address, 1).await.remove(0);
+        client.create_topic("news").await;
+        stream.wait_for_bytes(b"news").await.unwrap();
     };
-    tokio::time::timeout(TIMEOUT, poll).await.expect("it comes true");
+    let (response, ()) = tokio::join!(exchange(&mut program, &poll), others);
+    assert!(response.contains("news"), "{response}");
+    assert_eq!(idle_connections[1].read(&mut [0]).await.unwrap(), 0);
+    for connection in idle_connections[2..].iter_mut().chain([&mut program]) {
+        assert!(exchange(connection, full_state).await.contains("news"));
+    }
 }

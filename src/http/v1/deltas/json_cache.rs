@@ -2,8 +2,6 @@
 
 use std::sync::Mutex;
 
-use bytes::Bytes;
-
 use crate::ids::{PartitionIndex, Stamp, TopicId};
 use crate::image::{ChangedObject, Image, ObjectChange};
 use crate::locks::lock;
@@ -22,16 +20,19 @@ struct ObjectVersion {
 
 /// The JSON of recent changes in one format. The position of a change follows from its offset.
 #[derive(Default)]
-pub(in crate::http) struct JsonCache(Mutex<Vec<Option<(ObjectVersion, Bytes)>>>);
+pub(in crate::http) struct JsonCache(Mutex<Vec<Option<CachedJson>>>);
+
+type CachedJson = (ObjectVersion, Box<[u8]>);
 
 impl JsonCache {
-    /// The result of `encode` for this change, from this call or an earlier one.
-    pub(in crate::http) fn get_or_encode(
+    /// Appends what `encode` appends for this change, from this call or an earlier one.
+    pub(in crate::http) fn write(
         &self,
         image: &Image,
         change: &ObjectChange<'_>,
-        encode: impl FnOnce() -> Vec<u8>,
-    ) -> Bytes {
+        output: &mut Vec<u8>,
+        encode: impl FnOnce(&mut Vec<u8>),
+    ) {
         let stamp = change.stamp;
         // A reader of the whole state does not displace what polls need.
         let is_recent = image.end_offset() - stamp.offset <= CACHED_OFFSETS_MAX as i64;
@@ -40,14 +41,20 @@ impl JsonCache {
             ChangedObject::Partition(partition) if is_recent => {
                 (partition.topic_id(), Some(partition.index()))
             }
-            _ => return encode().into(),
+            _ => return encode(output),
         };
         let version = ObjectVersion { stamp, topic_id, partition };
         let mut entries = lock(&self.0);
         entries.resize_with(CACHED_OFFSETS_MAX, || None);
         match &mut entries[stamp.offset.rem_euclid(CACHED_OFFSETS_MAX as i64) as usize] {
-            Some((cached_version, json)) if *cached_version == version => json.clone(),
-            entry => entry.insert((version, encode().into())).1.clone(),
+            Some((cached_version, json)) if *cached_version == version => {
+                output.extend_from_slice(json)
+            }
+            entry => {
+                let start = output.len();
+                encode(output);
+                *entry = Some((version, output[start..].into()));
+            }
         }
     }
 }
@@ -58,7 +65,7 @@ mod tests {
 
     use super::*;
     use crate::http::v1::deltas::delta_json::change_to_json;
-    use crate::http::v1::deltas::to_json_bytes;
+    use crate::http::v1::deltas::write_json;
     use crate::image::ObjectKinds;
     use crate::records::{ClearElrRecord, PartitionRecord};
     use crate::rules::test_cluster::{TestCluster, broker_ids, topic_id};
@@ -67,12 +74,14 @@ mod tests {
     fn count_encoded_changes(cache: &JsonCache, image: &Image) -> usize {
         let count = Cell::new(0);
         for change in image.changed_since(-1, ObjectKinds::TOPIC | ObjectKinds::PARTITION) {
-            let encode = || to_json_bytes(&change_to_json(image, &change));
-            let json = cache.get_or_encode(image, &change, || {
+            let encode = |output: &mut _| write_json(&change_to_json(image, &change), output);
+            let (mut json, mut expected) = (b"[".to_vec(), b"[".to_vec());
+            cache.write(image, &change, &mut json, |output| {
                 count.set(count.get() + 1);
-                encode()
+                encode(output);
             });
-            assert_eq!(json, encode());
+            encode(&mut expected);
+            assert_eq!(json, expected);
         }
         count.get()
     }

@@ -1,7 +1,7 @@
 //! Keeps polls from delaying other requests, however many programs poll and however much they read.
 //!
 //! - Polls take turns, and the HTTP thread serves its other requests between any two turns. A turn is one
-//!   short search, or one piece of a long response.
+//!   short search, or a few pieces of a long response.
 //! - Long searches run on a thread of low priority, one after the other.
 //! - A commit wakes one task for each combination of kinds that polls wait for, not each poll. That task queues
 //!   its polls for a turn if an object of these kinds has changed.
@@ -27,7 +27,7 @@ use crate::locks::lock;
 /// Most records or tombstones that a search on the HTTP thread looks at.
 pub(in crate::http) const SHORT_SEARCH_MAX: usize = 500;
 /// A response waits for another turn after this many bytes.
-const BYTES_PER_TURN: usize = 32 * 1024;
+const BYTES_PER_TURN: usize = 60 * 1024;
 
 /// The scheduler of a node's polls. Clones share it. Its queues have at most one entry for each connection.
 #[derive(Clone)]
@@ -82,7 +82,7 @@ impl PollScheduler {
         Ok(self.0.long_search_queue.run(search).await?)
     }
 
-    /// Returns an equal response, but each piece of its body after the first one is made in another turn.
+    /// Returns an equal response, but a long body is made in several turns.
     pub(in crate::http) fn throttle_response_body(&self, response: Response) -> Response {
         response.map(|body| {
             let start = (body.into_data_stream(), self.clone(), 0);

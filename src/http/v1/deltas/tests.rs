@@ -95,7 +95,7 @@ fn topic_delta_is_unchanged_by_new_partitions() {
         let page =
             DeltaPage::new(image, DeltaCursor::Offset(0), ObjectKinds::TOPIC, 1).expect("a span");
         let changes = page.into_changes(image);
-        changes.map(|change| to_json_bytes(&change_to_json(image, &change))).collect::<Vec<_>>()
+        changes.map(|change| serde_json::json!(change_to_json(image, &change))).collect::<Vec<_>>()
     };
     let deltas_before = deltas(&fixture.image);
     let first_partition =
@@ -160,7 +160,7 @@ async fn counting_changes_does_not_block_commits() {
     };
     let (scheduler, wait) = (PollScheduler::default(), Duration::from_secs(WAIT_SECONDS_MAX));
     let result =
-        wait_for_changes(&scheduler, &state_receiver, ObjectKinds::ALL, wait, compute_page);
+        wait_for_changes(&scheduler, &state_receiver, None, ObjectKinds::ALL, wait, compute_page);
     assert!(result.await.is_ok());
 }
 
