@@ -191,6 +191,8 @@ pub(crate) static TABLE: &[Figure] = &[
     Figure::lower_is_better("many.watch.write", "10,000 streams of `/v1/watch`: AllocateProducerIds meanwhile, p99, ms", 1),
     Figure::lower_is_better("many.watch.http_write", "10,000 streams of `/v1/watch`: a write over HTTP meanwhile, p99, ms", 1),
     Figure::lower_is_better("many.watch.kb", "10,000 streams of `/v1/watch`: resident memory for each, kB", 1),
+    Figure::lower_is_better("many.filters.cpu", "10,000 streams, each of another topic: CPU time for the stop of a broker, s", 1),
+    Figure::lower_is_better("many.slow.mb", "10,000 programs that do not read the full state: resident memory for all, MB", 0),
     Figure::lower_is_better("history.news", "From the response to CreateTopics to the change in `/v1/watch`: p50, ms", 1),
     Figure::lower_is_better("history.news.p99", "From the response to CreateTopics to the change in `/v1/watch`: p99, ms", 1),
     Figure::lower_is_better("history.streams", "CreateTopics 80 times a second while 500 streams report it: p50, times that without them", 2),

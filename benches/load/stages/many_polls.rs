@@ -4,6 +4,9 @@
 //! at about two system calls for a response, and checks the texts after the time is taken. An
 //! unoptimized build of this client is fast enough.
 
+mod own_filters;
+mod slow_readers;
+
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -30,6 +33,8 @@ const CHANGES: u64 = 10;
 /// The time in which the node reads the next polls, before the next change.
 const CHANGE_PAUSE: Duration = Duration::from_secs(2);
 const WRITE_INTERVAL: Duration = Duration::from_millis(5);
+/// Longest wait until the node has done its work for all programs.
+const SETTLE_TIME_MAX: Duration = Duration::from_secs(120);
 const HTTP_WRITE: &str = r#"{"name":"ProducerIdsRecord","fields":{"brokerId":1}}"#;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,6 +49,9 @@ pub(super) async fn measure_many_polls(env: &Environment, results: &mut Results)
             results.record(Subject::Yakt, &format!("many.{name}.{figure}"), value);
         }
     }
+    let cpu_seconds = own_filters::measure_broker_stop(env).await?;
+    results.record(Subject::Yakt, "many.filters.cpu", cpu_seconds);
+    results.record(Subject::Yakt, "many.slow.mb", slow_readers::measure_memory(env).await?);
     Ok(())
 }
 
