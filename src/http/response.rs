@@ -11,7 +11,7 @@ use futures::{FutureExt, stream};
 use kafka_protocol::error::ResponseError;
 use serde::Serialize;
 use serde_json::json;
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 
 use crate::ids::{Offset, Stamp};
 use crate::image::Image;
@@ -26,6 +26,10 @@ const FULL: HeaderName = HeaderName::from_static("yakt-full");
 
 /// The memory for a piece of a long response. A client that reads slowly holds one piece.
 const CHUNK_BYTES: usize = 16 * 1024;
+/// The memory for each further piece of the first [`LARGE_CHUNKS_MAX`] responses. Larger pieces halve the kernel's time.
+const LARGE_CHUNK_BYTES: usize = 64 * 1024;
+/// Most responses with large pieces at a time.
+const LARGE_CHUNKS_MAX: usize = 128;
 /// A piece ends when it has less room than this, so that the next element seldom makes it grow.
 const ELEMENT_BYTES: usize = 1024;
 
@@ -76,8 +80,9 @@ pub(super) fn stream_json<W>(
 where
     W: Future<Output = ()> + Send + 'static,
 {
+    static LARGE_CHUNKS: Semaphore = Semaphore::const_new(LARGE_CHUNKS_MAX);
     let (sender, mut receiver) = mpsc::channel(1);
-    let mut writer = Box::pin(write(BodyStream(sender)).fuse());
+    let mut writer = Box::pin(write(BodyStream { sender, large_chunks: &LARGE_CHUNKS }).fuse());
     let body = stream::poll_fn(move |context| {
         // When the writer ends, it closes the channel.
         let _ = writer.as_mut().poll(context);
@@ -91,7 +96,10 @@ where
 }
 
 /// The body of a long response.
-pub(super) struct BodyStream(mpsc::Sender<Bytes>);
+pub(super) struct BodyStream {
+    sender: mpsc::Sender<Bytes>,
+    large_chunks: &'static Semaphore,
+}
 
 impl BodyStream {
     /// Writes the whole body, with commas between the elements. They are created as the client reads.
@@ -102,27 +110,32 @@ impl BodyStream {
         write_element: impl Fn(T, &mut Vec<u8>),
         suffix: &[u8],
     ) {
-        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+        let (mut chunk_bytes, mut large_chunk_permit) = (CHUNK_BYTES, None);
+        let mut chunk = Vec::with_capacity(chunk_bytes);
         chunk.extend(prefix);
         for (index, element) in elements.enumerate() {
             if index > 0 {
                 chunk.push(b',');
             }
             write_element(element, &mut chunk);
-            if chunk.len() + ELEMENT_BYTES > CHUNK_BYTES {
-                chunk.shrink_to(CHUNK_BYTES);
-                let _ = self.0.send(mem::take(&mut chunk).into()).await;
+            if chunk.len() + ELEMENT_BYTES > chunk_bytes {
+                chunk.shrink_to(chunk_bytes);
+                let _ = self.sender.send(mem::take(&mut chunk).into()).await;
                 // No piece is made ahead, because thousands of responses can wait for their turn.
-                if self.0.reserve().await.is_err() {
+                if self.sender.reserve().await.is_err() {
                     return;
                 }
-                chunk.reserve_exact(CHUNK_BYTES);
+                large_chunk_permit =
+                    large_chunk_permit.or_else(|| self.large_chunks.try_acquire().ok());
+                chunk_bytes =
+                    if large_chunk_permit.is_some() { LARGE_CHUNK_BYTES } else { CHUNK_BYTES };
+                chunk.reserve_exact(chunk_bytes);
             }
         }
         chunk.extend(suffix);
         chunk.push(b'\n');
         // This fails if the client has gone.
-        let _ = self.0.send(chunk.into()).await;
+        let _ = self.sender.send(chunk.into()).await;
     }
 }
 
@@ -274,17 +287,28 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn long_response_comes_in_pieces_that_a_slow_reader_can_hold() {
-        let write_number =
-            |number: u32, chunk: &mut Vec<u8>| chunk.extend(number.to_string().bytes());
-        let write =
-            async move |body: BodyStream| body.write(b"[", 0..20_000, write_number, b"]").await;
-        let body = stream_json(true, end_stamp(&Image::default()), write).into_body();
-        let pieces: Vec<_> = body.into_data_stream().map(Result::unwrap).collect().await;
-        let numbers: Vec<u32> = serde_json::from_slice(&pieces.concat()).unwrap();
-        assert!(numbers.into_iter().eq(0..20_000));
-        for piece in pieces {
-            assert!(piece.try_into_mut().unwrap().capacity() <= 16 * 1024);
-        }
+    async fn only_a_limited_number_of_responses_has_large_pieces() {
+        static ONE_PERMIT: Semaphore = Semaphore::const_new(1);
+        let begin_response = || {
+            let write_number =
+                |number: u32, chunk: &mut Vec<u8>| chunk.extend(number.to_string().bytes());
+            let write = async move |body| {
+                let body = BodyStream { large_chunks: &ONE_PERMIT, ..body };
+                body.write(b"[", 0..30_000, write_number, b"]").await;
+            };
+            let body = stream_json(true, end_stamp(&Image::default()), write).into_body();
+            body.into_data_stream().map(Result::unwrap)
+        };
+        let largest_piece_kib = async || {
+            let pieces: Vec<_> = begin_response().collect().await;
+            let numbers: Vec<u32> = serde_json::from_slice(&pieces.concat()).unwrap();
+            assert!(numbers.into_iter().eq(0..30_000));
+            pieces.into_iter().map(|piece| piece.try_into_mut().unwrap().capacity() / 1024).max()
+        };
+        let mut slow_reader = begin_response();
+        assert!(slow_reader.next().await.is_some() && slow_reader.next().await.is_some());
+        assert_eq!(largest_piece_kib().await, Some(16));
+        drop(slow_reader);
+        assert_eq!(largest_piece_kib().await, Some(64));
     }
 }

@@ -33,8 +33,6 @@ const CHANGES: u64 = 10;
 /// The time in which the node reads the next polls, before the next change.
 const CHANGE_PAUSE: Duration = Duration::from_secs(2);
 const WRITE_INTERVAL: Duration = Duration::from_millis(5);
-/// Longest wait until the node has done its work for all programs.
-const SETTLE_TIME_MAX: Duration = Duration::from_secs(120);
 const HTTP_WRITE: &str = r#"{"name":"ProducerIdsRecord","fields":{"brokerId":1}}"#;
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -3,17 +3,17 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use testkit::client::check_error_code;
 use testkit::cluster::{Environment, Subject};
 use testkit::http;
 use tokio::task::spawn_blocking;
 
-use super::{BROKERS, LONG_SESSION_TIMEOUT, PROGRAMS, SETTLE_TIME_MAX, get_request};
+use super::{BROKERS, LONG_SESSION_TIMEOUT, PROGRAMS, get_request};
 use crate::closed_loop::Job;
 use crate::fake_brokers::start_with_brokers;
 use crate::process;
-use crate::stages::topics::{Create, Delete, topic_name};
+use crate::stages::topics::{Create, Delete, delete_request, topic_name};
 
 const TOPICS_PER_REQUEST: u64 = 1_000;
 const REQUESTS: u64 = PROGRAMS as u64 / TOPICS_PER_REQUEST;
@@ -36,13 +36,18 @@ pub(super) async fn measure_broker_stop(env: &Environment) -> Result<f64> {
     let cpu_before = process::cpu_seconds(node.pid());
     let stop = broker.heartbeat_request().with_want_shut_down(true);
     check_error_code(client.call_api(&stop).await?.error_code)?;
-    process::wait_until_idle(node.pid(), SETTLE_TIME_MAX).await;
+    // A stream has all events of the stop when the deletion of its topic arrives. The streams take turns, so the last one
+    // stands for all.
+    let delete = Delete { topic_count: TOPICS_PER_REQUEST };
+    let mut last_stream = streams.pop().context("no stream is open")?;
+    let last_topic = std::iter::once(watched_topic(streams.len()));
+    delete.check_response(&client.call_api(&delete_request(last_topic)).await?)?;
+    spawn_blocking(move || read_until(&mut last_stream, "topic.delete")).await??;
     let cpu_seconds = process::cpu_seconds(node.pid()) - cpu_before;
 
-    // The deletion of its topic shows that a stream has nothing more of the stop.
-    let delete = Delete { topic_count: TOPICS_PER_REQUEST };
-    for number in 0..REQUESTS {
-        delete.check_response(&client.call_api(&delete.build_request(number)).await?)?;
+    for indexes in Vec::from_iter(0..streams.len()).chunks(TOPICS_PER_REQUEST as usize) {
+        let request = delete_request(indexes.iter().copied().map(watched_topic));
+        delete.check_response(&client.call_api(&request).await?)?;
     }
     let count_elections = move || {
         streams.iter_mut().try_fold(0, |count, stream| {
@@ -56,16 +61,21 @@ pub(super) async fn measure_broker_stop(env: &Environment) -> Result<f64> {
     Ok(cpu_seconds)
 }
 
+fn watched_topic(stream_index: usize) -> String {
+    let index = stream_index as u64;
+    topic_name(index / TOPICS_PER_REQUEST, index % TOPICS_PER_REQUEST)
+}
+
 fn open_streams(address: &str) -> Result<Vec<TcpStream>> {
-    let open = |index: u64| {
-        let topic = topic_name(index / TOPICS_PER_REQUEST, index % TOPICS_PER_REQUEST);
+    let open = |index| {
+        let topic = watched_topic(index);
         let mut stream = TcpStream::connect(address)?;
         stream.set_read_timeout(Some(http::TIMEOUT))?;
         stream.write_all(get_request(&format!("/v1/watch?topic={topic}")).as_bytes())?;
         read_until(&mut stream, "event: hello")?;
         Ok(stream)
     };
-    (0..PROGRAMS as u64).map(open).collect()
+    (0..PROGRAMS).map(open).collect()
 }
 
 fn read_until(stream: &mut TcpStream, expected: &str) -> Result<String> {

@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use socket2::{Domain, Socket, Type};
@@ -9,7 +10,7 @@ use testkit::cluster::{Environment, Subject};
 use testkit::http;
 use tokio::task::spawn_blocking;
 
-use super::{BROKERS, LONG_SESSION_TIMEOUT, PROGRAMS, SETTLE_TIME_MAX, get_request};
+use super::{BROKERS, LONG_SESSION_TIMEOUT, PROGRAMS, get_request};
 use crate::closed_loop::Job;
 use crate::fake_brokers::start_with_brokers;
 use crate::process;
@@ -21,6 +22,8 @@ const STATE: Create = Create { topic_count: 10, partition_count: 100 };
 /// whole responses, and gigabytes in all.
 const SEGMENT_BYTES: u32 = 536;
 const RECEIVE_BUFFER_BYTES: usize = 2_048;
+/// Longest wait until the node has filled the buffers of all sockets.
+const SETTLE_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The growth of the controller's resident memory, in MB.
 pub(super) async fn measure_memory(env: &Environment) -> Result<f64> {
