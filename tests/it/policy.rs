@@ -79,6 +79,11 @@ fn policy_change_is_previewed_applied_and_audited() {
     let (status, error) = http_request(&node, "PUT", "/v1/policy", &format!("{RULES}all.name=(\n"));
     assert!(status == 400 && error["error"].as_str().unwrap().starts_with("line 4: "), "{error}");
     assert_eq!(http_request(&node, "PUT", "/v1/policy", "").0, 400);
+    // `curl -d @FILE` removes the line ends.
+    for first_line in ["teams.name=[a-z.]+", "# A comment."] {
+        let joined_lines = format!("{first_line}prod.topics=prod[.].*prod.protect=true");
+        assert_eq!(http_request(&node, "PUT", "/v1/policy", &joined_lines).0, 400);
+    }
 
     std::fs::write(root.path().join("rules"), format!("\u{feff}{}", RULES.replace('\n', "\r\n")))
         .unwrap();

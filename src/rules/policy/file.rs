@@ -52,6 +52,11 @@ pub fn parse(text: &str) -> Result<PolicyEntries, String> {
             ));
             continue;
         }
+        if has_further_key(value) {
+            let reason = "the value contains a further entry. Write each entry in a line of its own; curl keeps \
+                          the line ends with --data-binary, and removes them with -d";
+            errors.push((line_number, quote_entry(key, value), reason.to_owned()));
+        }
         if value.len() > TEXT_BYTES_MAX {
             let reason = format!("a value can have at most {TEXT_BYTES_MAX} bytes");
             errors.push((line_number, quote_entry(key, value), reason));
@@ -86,6 +91,15 @@ pub fn parse(text: &str) -> Result<PolicyEntries, String> {
 pub(super) fn format_entries(entries: &PolicyEntries) -> String {
     let line = |(key, value): (&String, &String)| format!("{key}={}\n", value.replace('\\', r"\\"));
     entries.iter().map(line).collect()
+}
+
+/// Whether a value has the end of a key with its separator, such as `.protect=`, as it does if lines were joined. Stored rules
+/// are not checked for this, so they apply as before.
+fn has_further_key(value: &str) -> bool {
+    let is_word = |text: &str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphabetic());
+    let mut texts_before_separators = value.rsplit(['=', ':']).skip(1);
+    texts_before_separators
+        .any(|text| text.trim_end().rsplit_once('.').is_some_and(|(_, field)| is_word(field)))
 }
 
 fn check_entry_count(entries: &PolicyEntries) -> Result<(), String> {

@@ -58,6 +58,39 @@ fn parse_error_names_line_and_remedy() {
 }
 
 #[test]
+fn joined_lines_are_refused() {
+    let entries = [
+        ("teams.name", "[a-z]+[.][a-z0-9.-]+"),
+        ("prod.topics", "prod[.].*"),
+        ("prod.except", "prod[.]tmp"),
+        ("prod.protect", "true"),
+        ("prod.config.cleanup.policy", "delete"),
+        ("all.replication.factor", "3.."),
+    ];
+    for (separator, line_end) in [("=", ""), (":", ""), (" = ", ""), ("=", " "), ("=", r"\n")] {
+        let lines = entries.map(|(key, value)| format!("{key}{separator}{value}"));
+        assert_eq!(parse(&lines.join("\n")).unwrap().len(), entries.len());
+        for (first, second) in lines.iter().flat_map(|it| lines.iter().map(move |next| (it, next)))
+        {
+            let error = parse(&format!("{first}{line_end}{second}")).unwrap_err();
+            assert!(error.contains("contains a further entry"), "{error}");
+        }
+    }
+    for pattern in ["(?:a.b)+", "a.b(?i:c)", "a.[[:alpha:]]+", "a.b[^=:]+", "[.a-z=]+"] {
+        assert_eq!(parse(&format!("a.name={pattern}")).unwrap()["a.name"], pattern);
+    }
+}
+
+/// Earlier releases have stored such values.
+#[test]
+fn stored_rule_with_joined_lines_is_compiled() {
+    let entries = [("a.name".to_owned(), "[a-z]+|prod.protect=true".to_owned())];
+    let compiled = super::rule::compile_rules(&entries.into());
+    assert_eq!((compiled.rules.len(), compiled.errors), (1, Vec::new()));
+    assert!(compiled.patterns.is_match(b"orders"));
+}
+
+#[test]
 fn every_encoding_and_line_end_gives_the_same_rules() {
     let text = "# Größe\ngröße.partitions = ..12 \nprod.topics: prod[.].*\nprod.protect=true";
     let expected = "größe.partitions=..12\nprod.protect=true\nprod.topics=prod[.].*\n";
