@@ -2,7 +2,8 @@
 //!
 //! There is no build step, no inline script or style, and nothing from other sites. At the first request the node joins
 //! the scripts ([`console_script`]) and the styles, and compresses the files. The page names each file with its hash, so
-//! browsers keep it until a node of another release serves the page.
+//! browsers keep it until a node of another release serves the page. All URLs are relative to the page, so a proxy can serve it
+//! under a path prefix.
 
 use std::sync::LazyLock;
 
@@ -79,6 +80,7 @@ const ASSETS: &[Asset] = assets! {
     "time_bar.js" SCRIPT,
     "time_field.js" SCRIPT,
     "topic.js" SCRIPT,
+    "topic_column.js" SCRIPT,
     "topics.js" SCRIPT,
     "vendor/hooks.js" SCRIPT,
     "vendor/htm.js" SCRIPT,
@@ -118,7 +120,7 @@ static FILES: LazyLock<Vec<ServedFile>> = LazyLock::new(|| {
     let mut files: Vec<_> = other_files.chain(bundled_files).collect();
     let page =
         files.iter().fold(ASSETS[0].text.to_owned(), |page, ServedFile { name, hash, .. }| {
-            page.replace(&format!("/console/{name}"), &format!("/console/{name}?{hash}"))
+            page.replace(&format!("console/{name}"), &format!("console/{name}?{hash}"))
         });
     files.push(ServedFile::new(PAGE, HTML, page));
     files
@@ -218,7 +220,7 @@ mod tests {
             assert!(text("main.js").contains(&definition), "{}", asset.name);
         }
         // The page names the joined script and no single module.
-        for link in text(PAGE).split('"').filter_map(|part| part.strip_prefix("/console/")) {
+        for link in text(PAGE).split('"').filter_map(|part| part.strip_prefix("console/")) {
             assert!(
                 FILES.iter().any(|file| link == format!("{}?{}", file.name, file.hash)),
                 "{link}"

@@ -4,7 +4,8 @@ import re
 
 from browser import NARROW, show
 from cluster import SCREENS, compat
-from playwright.sync_api import Page, expect
+from confluent_kafka.admin import ResourceType
+from playwright.sync_api import Page, Route, expect
 from session import Look
 
 #: The first screen with all its files and answers.
@@ -112,6 +113,51 @@ def nothing_is_cut_off_on_a_phone(look: Look) -> None:
         show(page, f"{look.cluster.root()}#/{screen}")
         width = page.evaluate("document.documentElement.scrollWidth")
         assert width <= NARROW["width"], f"{screen} is {width} wide"
+    page.context.close()
+    look.ignore("status of 404")
+
+
+def names_of_topics_wrap_last(look: Look) -> None:
+    name, longest_name = "shipping.commands.v1", "x" * 249
+    look.cluster.create([name], [[101, 102]] * 2)
+    look.cluster.configure(ResourceType.TOPIC, name, "max.compaction.lag.ms", "2592000000")
+    look.cluster.configure(ResourceType.TOPIC, name, "cleanup.policy", "compact")
+    page = look.open()
+    for width in (1024, 1280, 1536):
+        page.set_viewport_size({"width": width, "height": 800})
+        for screen in ("topics", "partitions"):
+            show(page, f"{look.cluster.root()}#/{screen}")
+            lines = page.get_by_role("cell").get_by_role("link", name=name).first.evaluate("it => it.getClientRects().length")
+            assert lines == 1, f"{screen} has the name in {lines} lines at {width} pixels"
+    look.cluster.create([longest_name], [[101]])
+    show(page, f"{look.cluster.root()}#/topics")
+    expect(page.get_by_role("link", name=longest_name)).to_be_visible()
+    assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), "the longest name widens the page"
+    page.context.close()
+    look.cluster.delete(name)
+    look.cluster.delete(longest_name)
+
+
+def all_screens_work_under_a_path_prefix(look: Look) -> None:
+    """The browser's requests are changed as a proxy would change them."""
+    root = look.cluster.root()
+    prefix = f"{root}tools/yakt/"
+    page = look.open()
+    page.goto("about:blank")
+    paths: set[str] = set()
+
+    def remove_prefix(route: Route) -> None:
+        if not route.request.url.startswith(prefix):
+            look.wrong.append(f"{route.request.url} lacks the prefix")
+        paths.add(route.request.url.removeprefix(prefix).partition("?")[0])
+        route.continue_(url=route.request.url.replace(prefix, root))
+
+    page.route("**/*", remove_prefix)
+    for screen in SCREENS.values():
+        show(page, f"{prefix}#/{screen}")
+        links = page.evaluate("[...document.links].map(it => it.href)")
+        look.wrong.extend(f"the link {it} lacks the prefix" for it in links if not it.startswith(prefix))
+    assert {"console/main.js", "v1/topics", "v1/watch"} <= paths, paths
     page.context.close()
     look.ignore("status of 404")
 

@@ -119,3 +119,9 @@ export function asOf(path, at) {
   }
   return `${route}?${asked}`;
 }
+
+/**
+ * The URL of a route. It is relative to the page, which a proxy may serve under a path prefix.
+ * @param {string} route  begins with a slash
+ */
+export const routeUrl = (route) => `.${route}`;

@@ -1,5 +1,6 @@
 // The stream of changes: one for the page, closed while the tab is hidden.
 
+import { routeUrl } from "./address.js";
 import { observable } from "./observable.js";
 
 /**
@@ -32,7 +33,7 @@ function committed() {
 }
 
 function open() {
-  source = new EventSource(`/v1/watch?chatter=true&fold=true${last && `&after=${last}`}`);
+  source = new EventSource(routeUrl(`/v1/watch?chatter=true&fold=true${last && `&after=${last}`}`));
   const on = (/** @type {string} */ name, /** @type {(data: any) => void} */ hear) => {
     source?.addEventListener(name, (event) => {
       last = event.lastEventId;

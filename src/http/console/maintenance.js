@@ -12,7 +12,7 @@ const idList = (ids) => (ids.length === 0 ? "–" : ids.join(", "));
 
 /** @type {import("./parts.js").Column[]} */
 const AFFECTED = [
-  { label: "Topic", cell: (it) => html`<${TopicLink} name=${it.topic} />` },
+  { label: "Topic", isTopic: true, cell: (it) => html`<${TopicLink} name=${it.topic} />` },
   { label: "Partition", isNumber: true, cell: (it) => it.partition },
   { label: "Replicas", isWide: true, cell: (it) => idList(it.replicas) },
   { label: "In sync", cell: (it) => `${idList(it.isr)} → ${idList(it.isr_after)}` },

@@ -51,7 +51,7 @@ export const BROKERS = [
 
 /** @type {import("./parts.js").Column[]} */
 export const PARTITIONS = [
-  { label: "Topic", cell: (it) => html`<${TopicLink} name=${it.topic} />` },
+  { label: "Topic", isTopic: true, cell: (it) => html`<${TopicLink} name=${it.topic} />` },
   { label: "Partition", isNumber: true, cell: (it) => it.partition },
   { label: "Replicas", cell: (it) => change(it.from.join(", "), it.to.join(", ")) },
   { label: "To copy", isNumber: true, isWide: true, cell: (it) => (isCopy(it) ? size(it.bytes) : "–") },

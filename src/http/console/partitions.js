@@ -50,7 +50,7 @@ const columns = (down) => [
   { label: "ISR", cell: (it) => unbroken(it.isr.join(", ") || "–") },
 ];
 /** @type {import("./parts.js").Column} */
-const TOPIC_COLUMN = { label: "Topic", cell: (it) => html`<${TopicLink} name=${it.topic} />` };
+const TOPIC_COLUMN = { label: "Topic", isTopic: true, cell: (it) => html`<${TopicLink} name=${it.topic} />` };
 
 /**
  * The partitions that match, with the filters of the address.

@@ -1,8 +1,9 @@
 // Pieces that several screens show: answers, tables and filters.
 
-import { asOf, filter, go, link } from "./address.js";
+import { asOf, filter, go, link, routeUrl } from "./address.js";
 import { many, number } from "./format.js";
 import { html, useAddress } from "./request.js";
+import { useTopicColumnWidth } from "./topic_column.js";
 import { useRef } from "./vendor/hooks.js";
 
 /** So many rows of a long list are on a page. */
@@ -109,6 +110,7 @@ export const Heading = ({ screen, title, children }) => html`
  * @property {string} [sort]  the name of this order in the address
  * @property {(row: any) => number | string} [value]  what the page sorts by, where the node does not
  * @property {boolean} [isNumber]
+ * @property {boolean} [isTopic]  has the names of topics, and is the last column to wrap
  * @property {boolean} [isWide]  left out on narrow screens, unless the table is sorted by it
  */
 
@@ -118,6 +120,7 @@ export const Heading = ({ screen, title, children }) => html`
  */
 export function Table({ label, columns, rows, keyOf }) {
   const { query } = useAddress();
+  const table = useTopicColumnWidth(rows);
   const [by, isFalling] = [query.get("sort") ?? "", query.get("order") === "desc"];
   const head = (/** @type {Column} */ { label, sort }) => {
     if (sort === undefined) return label;
@@ -125,13 +128,13 @@ export function Table({ label, columns, rows, keyOf }) {
     const next = by === sort && isFalling ? { sort: "", order: "" } : { sort, order: turn };
     return html`<button type="button" class="sort" onClick=${() => filter(next)}>${label}</button>`;
   };
-  const kind = (/** @type {Column} */ { isNumber, isWide, sort }) =>
-    `${isNumber ? "number" : ""} ${isWide && sort !== by ? "wide" : ""}`;
+  const kind = (/** @type {Column} */ { isNumber, isTopic, isWide, sort }) =>
+    `${isNumber ? "number" : ""} ${isTopic ? "topic" : ""} ${isWide && sort !== by ? "wide" : ""}`;
   const order = (/** @type {Column} */ { sort }) =>
     sort === undefined || sort !== by ? null : isFalling ? "descending" : "ascending";
   return html`
     ${rows.length > 1 && html`<${SortMenu} label=${label} columns=${columns} />`}
-    <table role="table" aria-label=${label}>
+    <table role="table" aria-label=${label} ref=${table}>
       <thead role="rowgroup"><tr role="row">${columns.map(
         (column) => html`
         <th role="columnheader" key=${column.label} class=${kind(column)} aria-sort=${order(column)}>${head(column)}</th>`,
@@ -242,7 +245,7 @@ export function Csv({ path, at = null, limit = null }) {
   const [route = "", query = ""] = asOf(path, at).split("?");
   const asked = new URLSearchParams(query);
   asked.set("format", "csv");
-  return html`<a class="csv" href=${`${route}?${asked}`} download=${`${route.split("/")[2]}.csv`}>Download as CSV${
+  return html`<a class="csv" href=${routeUrl(`${route}?${asked}`)} download=${`${route.split("/")[2]}.csv`}>Download as CSV${
     limit !== null && ` (first ${number(limit)})`
   }</a>`;
 }

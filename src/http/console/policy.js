@@ -27,14 +27,18 @@ const RULE_COLUMNS = [
 
 /** @type {import("./parts.js").Column[]} */
 const VIOLATION_COLUMNS = [
-  { label: "Topic", cell: (it) => (it.topic === null ? "all topics" : html`<${TopicLink} name=${it.topic} />`) },
+  {
+    label: "Topic",
+    isTopic: true,
+    cell: (it) => (it.topic === null ? "all topics" : html`<${TopicLink} name=${it.topic} />`),
+  },
   { label: "Violation", cell: (it) => it.message },
   { label: "Mode", cell: (it) => it.mode },
 ];
 
 /** @type {import("./parts.js").Column[]} */
 const PROTECTED_COLUMNS = [
-  { label: "Topic", cell: (it) => html`<${TopicLink} name=${it.topic} />` },
+  { label: "Topic", isTopic: true, cell: (it) => html`<${TopicLink} name=${it.topic} />` },
   { label: "Protected", cell: protectors },
 ];
 

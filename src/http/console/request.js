@@ -1,6 +1,6 @@
 // Templates, hooks, and the node's answers.
 
-import { address, asOf } from "./address.js";
+import { address, asOf, routeUrl } from "./address.js";
 import { live } from "./live.js";
 import { useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
 import htm from "./vendor/htm.js";
@@ -44,7 +44,7 @@ export class RequestError extends Error {
 export async function ask(path, signal) {
   let response;
   try {
-    response = await fetch(path, { headers: { accept: "application/json" }, signal });
+    response = await fetch(routeUrl(path), { headers: { accept: "application/json" }, signal });
   } catch {
     throw new RequestError({ status: 0, text: "This node does not answer.", oldest: null });
   }

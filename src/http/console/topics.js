@@ -17,6 +17,7 @@ const columns = (sizes) => [
   {
     label: "Name",
     sort: "name",
+    isTopic: true,
     cell: (it) =>
       html`<span><${TopicLink} name=${it.name} />${it.protected && html` <span class="note">protected</span>`}</span>`,
   },
