@@ -5,3 +5,4 @@ pub(super) mod endpoints;
 pub(super) mod record_json;
 pub(super) mod alter_partition;
 mod warnings;
+pub(super) mod record_schemas;

@@ -1,6 +1,7 @@
 //! The type of the rows in the table of routes, and the OpenAPI document that is made from these rows.
 
-use std::collections::BTreeMap;
+pub(super) mod schemas;
+
 use std::sync::Arc;
 
 use axum::Extension;
@@ -13,10 +14,22 @@ use utoipa::openapi::schema::Schema;
 
 use super::auth::authorization::RouteAccess;
 use super::csv_format::CsvFormat;
+use super::legacy::record_json::RecordShape;
+use super::legacy::record_schemas;
 use super::query_parameters::{Parameter, ParameterKind, QueryParameters};
 use super::response::json_response;
 use super::unsupported_query_params::QueryCheck;
+use super::v1::deltas::delta_json;
 use super::{HttpContext, MethodRouter, query_warnings};
+
+use schemas::{Components, relax_union_schemas};
+
+/// The tags of the operations, with their descriptions. Generators make a module or a class of each.
+const TAGS: [(&str, &str); 3] = [
+    ("v1", "The state of the cluster, its changes, and operations on it."),
+    ("monitoring", "Health, metrics and this document."),
+    ("original", "The original endpoints, which read and write single records."),
+];
 
 /// A route: its paths, its handler and its documentation.
 pub(super) struct Route {
@@ -32,7 +45,8 @@ pub(super) struct Route {
     is_read_only: bool,
     /// Whether its response is also available as CSV.
     has_csv: bool,
-    body_example: Option<&'static str>,
+    /// The schema of a body in JSON, and an example.
+    json_body: Option<(Value, &'static str)>,
     /// An example of a body that is plain text.
     text_body_example: Option<&'static str>,
     response: RouteResponse,
@@ -75,7 +89,7 @@ impl Route {
             required_names: &[],
             is_read_only: method == "get",
             has_csv: false,
-            body_example: None,
+            json_body: None,
             text_body_example: None,
             response: RouteResponse::Bytes("text/plain"),
         }
@@ -152,9 +166,14 @@ impl Route {
         self.has_csv = true;
         self.with_parameters(FORMAT)
     }
-    /// Sets an example of the request body.
-    pub(super) fn with_body_example(mut self, example: &'static str) -> Self {
-        self.body_example = Some(example);
+    /// Sets the fields of the request body, and an example of it.
+    pub(super) fn with_body(mut self, fields: &[Parameter], example: &'static str) -> Self {
+        self.json_body = Some((schemas::object_with_fields(fields), example));
+        self
+    }
+    /// Sets the record that the request body has, and an example of it.
+    pub(super) fn with_record_body(mut self, shape: &RecordShape, example: &'static str) -> Self {
+        self.json_body = Some((record_schemas::request_schema(shape), example));
         self
     }
     /// Sets an example of a request body that is plain text.
@@ -179,9 +198,18 @@ impl Route {
     fn with_json_response<T: ToSchema>(mut self, is_map: bool) -> Self {
         let mut parts = vec![(T::name().into_owned(), T::schema())];
         T::schemas(&mut parts);
-        let schema = json!({"$ref": format!("#/components/schemas/{}", T::name())});
+        let schema = schemas::reference(&T::name());
         self.response = RouteResponse::Json { schema, component_schemas: parts, is_map };
         self
+    }
+
+    fn tag(&self) -> &'static str {
+        let [v1, monitoring, original] = TAGS.map(|(name, _)| name);
+        match self.access {
+            _ if self.query_check().is_v1_route => v1,
+            RouteAccess::Nothing | RouteAccess::OptionalLogin => monitoring,
+            RouteAccess::Cluster(..) | RouteAccess::Each(_) => original,
+        }
     }
 
     fn openapi_operation(&self, path: &str) -> Value {
@@ -193,7 +221,7 @@ impl Route {
         let in_query = self.parameters.iter().chain([&CONSISTENT]).map(|parameter| {
             let schema = parameter.kind.schema();
             let is_required = self.required_names.contains(&parameter.name);
-            json!({"name": parameter.name, "in": "query", "required": is_required, "description": parameter.description, "schema": schema})
+            json!({"name": parameter.name, "in": "query", "required": is_required, "description": parameter.full_description(), "schema": schema})
         });
         let mut content = match &self.response {
             RouteResponse::Json { schema, is_map: false, .. } => {
@@ -212,6 +240,8 @@ impl Route {
             content["text/csv"] = json!({"schema": {"type": "string"}});
         }
         let mut operation = json!({
+            "operationId": operation_id(self.method, path),
+            "tags": [self.tag()],
             "summary": self.description,
             "parameters": in_path.chain(in_query).collect::<Vec<_>>(),
             "responses": {
@@ -219,65 +249,48 @@ impl Route {
                 "default": {"$ref": "#/components/responses/Error"},
             },
         });
-        if let Some(permission) = self.access.required_permission() {
-            operation["description"] = json!(permission);
-            operation["security"] = json!([{}, {"basic": []}, {"bearer": []}]);
+        match self.access.required_permission() {
+            Some(permission) => operation["description"] = json!(permission),
+            None => operation["security"] = json!([]),
         }
-        if let Some(example) = self.body_example {
+        if let Some((schema, example)) = &self.json_body {
             let example: Value = serde_json::from_str(example).expect("examples are JSON");
+            let mut schema = schema.clone();
+            self.required_names.iter().for_each(|path| schemas::mark_required(&mut schema, path));
             operation["requestBody"] = json!({
                 "required": true,
-                "content": {"application/json": {"schema": object_schema(self.required_names, &example), "example": example}},
+                "content": {"application/json": {"schema": schema, "example": example}},
             });
         }
         if let Some(example) = self.text_body_example {
+            // The route detects the encoding of the file. Some generators leave out an operation that takes text/plain.
+            let schema = json!({"type": "string", "format": "binary"});
             operation["requestBody"] = json!({
                 "required": true,
-                "content": {"text/plain": {"schema": {"type": "string"}, "example": example}},
+                "content": {"application/octet-stream": {"schema": schema, "example": example}},
             });
         }
         operation
     }
 }
 
-/// The schema of an object that has at least these fields. Texts and numbers may stand for each other.
-fn object_schema(required_names: &[&str], example: &Value) -> Value {
-    let mut nested_fields: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for path in required_names {
-        let (name, nested_path) = path.split_once('.').unwrap_or((path, ""));
-        let names = nested_fields.entry(name).or_default();
-        names.extend(Some(nested_path).filter(|nested_path| !nested_path.is_empty()));
+/// The name of an operation in generated clients. `GET /v1/topics` is `get_topics`, and `GET /v1/topics/{name}/configs` is
+/// `get_topic_configs`. The paths of the original endpoints are such names already.
+fn operation_id(method: &str, path: &str) -> String {
+    if !path.starts_with("/v1/") {
+        return path.trim_start_matches('/').replace('.', "_");
     }
-    let field = |(name, names): (&&str, &Vec<&str>)| {
-        let schema = match &example[*name] {
-            value @ Value::Object(_) => object_schema(names, value),
-            _ => json!({"type": ["string", "number"]}),
-        };
-        ((*name).to_owned(), schema)
-    };
-    let properties: Map<String, Value> = nested_fields.iter().map(field).collect();
-    json!({"type": "object", "required": nested_fields.keys().collect::<Vec<_>>(), "properties": properties})
-}
-
-/// utoipa writes `oneOf` for an untagged enum, but a value may fit several of its variants.
-fn relax_union_schemas(schema: Value) -> Value {
-    match schema {
-        Value::Object(fields) => {
-            let rename = |name: String| if name == "oneOf" { "anyOf".to_owned() } else { name };
-            fields
-                .into_iter()
-                .map(|(name, value)| (rename(name), relax_union_schemas(value)))
-                .collect()
-        }
-        Value::Array(items) => items.into_iter().map(relax_union_schemas).collect(),
-        other => other,
-    }
+    let segments = path.trim_start_matches("/v1/").split('/');
+    segments.fold(method.to_owned(), |id, segment| match segment.starts_with('{') {
+        true => id.strip_suffix('s').unwrap_or(&id).to_owned(),
+        false => format!("{id}_{}", segment.replace('-', "_")),
+    })
 }
 
 /// The OpenAPI document for these routes.
 pub(super) fn openapi_document(routes: &[Route]) -> Value {
     let mut paths = Map::new();
-    let mut schemas: BTreeMap<String, Value> = BTreeMap::new();
+    let mut schemas = Components::new();
     for route in routes {
         for path in &route.paths {
             let path_item = paths.entry(*path).or_insert_with(|| json!({}));
@@ -318,7 +331,9 @@ pub(super) fn openapi_document(routes: &[Route]) -> Value {
             add_property(schema_name, "warning", &write_warning);
         }
     }
-    let error = json!({"schema": {"$ref": "#/components/schemas/Error"}});
+    delta_json::split_deltas_by_kind_and_op(&mut schemas);
+    record_schemas::split_records_by_name(&mut schemas);
+    let error = json!({"schema": schemas::reference("Error")});
     json!({
         "openapi": "3.1.0",
         "info": {
@@ -327,6 +342,9 @@ pub(super) fn openapi_document(routes: &[Route]) -> Value {
             "description": "The Kafka control plane. Every answer carries YAKt-Offset, the end offset \
                 it is true for, and YAKt-Time, the log time of the last change before it.",
         },
+        "tags": TAGS.map(|(name, description)| json!({"name": name, "description": description})),
+        // On an operation, some generators would take this optional login for a required one.
+        "security": [{}, {"basic": []}, {"bearer": []}],
         "paths": paths,
         "components": {
             "schemas": schemas,
@@ -368,7 +386,51 @@ pub(super) async fn get_openapi_document(Extension(document): Extension<Arc<Valu
 
 #[cfg(test)]
 mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+
     use super::*;
+
+    fn all_operations() -> Vec<Value> {
+        let document = openapi_document(&super::super::all_routes());
+        let paths = document["paths"].as_object().unwrap().values();
+        paths.flat_map(|path| path.as_object().unwrap().values().cloned()).collect()
+    }
+
+    #[test]
+    fn every_operation_has_its_own_id_and_a_tag() {
+        let operations = all_operations();
+        let tags_by_id: BTreeMap<_, _> = operations
+            .iter()
+            .map(|it| (it["operationId"].as_str().unwrap(), it["tags"][0].as_str().unwrap()))
+            .collect();
+        assert_eq!(tags_by_id.len(), operations.len());
+        for (id, tag) in [
+            ("get_topics", "v1"),
+            ("post_topics", "v1"),
+            ("get_topic", "v1"),
+            ("get_broker_can_stop", "v1"),
+            ("readyz", "monitoring"),
+            ("metrics", "monitoring"),
+            ("get_node_info", "original"),
+            ("register", "original"),
+        ] {
+            assert_eq!(tags_by_id.get(id), Some(&tag), "{id}");
+        }
+    }
+
+    /// A component is stored under the name of its type, without the module.
+    #[test]
+    fn different_types_have_different_names() {
+        let mut schemas = BTreeMap::<_, BTreeSet<_>>::new();
+        for route in super::super::all_routes() {
+            let RouteResponse::Json { component_schemas, .. } = route.response else { continue };
+            for (name, schema) in component_schemas {
+                schemas.entry(name).or_default().insert(json!(schema).to_string());
+            }
+        }
+        schemas.retain(|_, variants| variants.len() > 1);
+        assert_eq!(schemas, BTreeMap::new());
+    }
 
     /// All names that a `$ref` in the document refers to.
     fn collect_references(value: &Value, targets: &mut Vec<String>) {

@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-/// A parameter of a query.
+/// A parameter of a query, or a field of a body.
 #[derive(Clone, Copy)]
 pub(super) struct Parameter {
     /// Its name.
@@ -14,6 +14,20 @@ pub(super) struct Parameter {
     pub(super) description: &'static str,
     /// The values that it takes.
     pub(super) kind: ParameterKind,
+}
+
+impl Parameter {
+    /// Its description, with the advice that its kind needs.
+    pub(super) fn full_description(&self) -> String {
+        match self.kind {
+            ParameterKind::RowNumber => format!(
+                "{} This is a row number. Pass the header YAKt-Offset of the first page as at, or a change between \
+                 two pages can skip or repeat rows.",
+                self.description
+            ),
+            _ => self.description.to_owned(),
+        }
+    }
 }
 
 /// The values that a parameter takes.
@@ -29,6 +43,8 @@ pub(super) enum ParameterKind {
     Range(i64, i64),
     /// The size of a page: from 1 to this number.
     Limit(usize),
+    /// The number of rows before a page, on a route that takes `at`.
+    RowNumber,
     OneOf(&'static [&'static str]),
     /// An offset, a time, or how long ago.
     Position,
@@ -50,6 +66,7 @@ impl ParameterKind {
             Self::Limit(max_value) => {
                 json!({"type": "integer", "minimum": 1, "maximum": max_value})
             }
+            Self::RowNumber => Self::Range(0, u32::MAX.into()).schema(),
             Self::OneOf(values) => json!({"type": "string", "enum": values}),
             Self::Position => json!({"anyOf": [
                 {"type": "integer", "minimum": 0, "maximum": 99_999_999_999_i64},

@@ -3,6 +3,7 @@
 pub(super) mod describe_brokers_acls_users;
 pub(super) mod cluster_health;
 pub(super) mod cluster_quorum_snapshots;
+pub(super) mod create_topic;
 pub(super) mod deltas;
 pub(super) mod disks;
 pub(super) mod dry_run;

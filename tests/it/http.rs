@@ -2,6 +2,7 @@
 
 pub(crate) mod broker_configs;
 mod client;
+mod create_topic;
 mod deltas;
 mod first_use;
 mod follower;
@@ -12,7 +13,9 @@ mod metrics;
 mod mirrors;
 mod moves;
 mod node;
+mod openapi;
 mod original;
+mod pages;
 mod past_states;
 mod audit_and_watch;
 mod users_fixture;

@@ -4,14 +4,15 @@ use kafka_protocol::messages::alter_client_quotas_request::{EntityData, EntryDat
 use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredentialUpsertion;
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
 };
 use kafka_protocol::messages::{
     AlterClientQuotasRequest, AlterUserScramCredentialsRequest, BrokerRegistrationRequest,
-    CreateAclsRequest, CreateTopicsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest,
-    TopicName,
+    CreateAclsRequest, CreateTopicsRequest, DeleteAclsRequest, DeleteTopicsRequest,
+    IncrementalAlterConfigsRequest, TopicName,
 };
 use kafka_protocol::protocol::StrBytes;
 use testkit::broker::BrokerIdentity;
@@ -128,4 +129,17 @@ pub(crate) fn broker_registration(
 /// Not one of the first hundred ids, which are reserved.
 pub(crate) fn broker_directory_id(broker: i32) -> Uuid {
     Uuid::from_u128(1_000 + broker as u128)
+}
+
+pub(crate) fn delete_all_acls_request() -> DeleteAclsRequest {
+    let any = 1;
+    let filter = DeleteAclsFilter::default()
+        .with_resource_type_filter(any)
+        .with_pattern_type_filter(any)
+        .with_operation(any)
+        .with_permission_type(any)
+        .with_resource_name_filter(None)
+        .with_principal_filter(None)
+        .with_host_filter(None);
+    DeleteAclsRequest::default().with_filters(vec![filter])
 }

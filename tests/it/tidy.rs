@@ -424,6 +424,22 @@ fn no_decision_reads_metrics() {
     assert_eq!(reads, allowed.collect(), "evidence belongs in `observations`");
 }
 
+/// These tools take `--topic` as a regular expression, so `orders.v1` also selects `orders-v1`. Only `--create` takes a name.
+#[test]
+fn no_printed_command_selects_topics_by_a_pattern() {
+    let command = regex::Regex::new(r#"kafka-(?:topics|get-offsets)(?:\.sh)? -[^`"]*"#).unwrap();
+    let is_source = |file: &PathBuf| file.starts_with(repository_root().join("src"));
+    let mut commands = Vec::new();
+    for file in tracked_files().into_iter().filter(is_source) {
+        commands.extend(command.find_iter(&read_file(&file)).map(|it| it.as_str().to_owned()));
+    }
+    assert!(!commands.is_empty(), "the console shows how to create a topic");
+    commands.retain(|it| {
+        it.contains("--delete") || (it.contains("--topic") && !it.contains("--create"))
+    });
+    assert!(commands.is_empty(), "{commands:#?}");
+}
+
 /// Type names that identify several types, with the reason.
 const SHARED_TYPE_NAMES: &[&str] = &[];
 

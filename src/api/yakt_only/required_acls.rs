@@ -130,7 +130,8 @@ pub fn check_permission(
     }
 }
 
-fn missing_acl_error(
+/// The refusal that names a missing permission.
+pub(crate) fn missing_acl_error(
     view: &ReadContext<'_>,
     operation: AclOperation,
     resource: AclResource<'_>,

@@ -31,7 +31,7 @@ query_parameters! {
         from: Option<String> = Position,
         /// Second state; default: now.
         to: Option<String> = Position,
-        /// Leave out this many changes, for the next page.
+        /// Leave out this many changes, for the next page. Pass the offsets of the first response as from and to, or pages can skip changes.
         skip: Option<String> = Unsigned,
         /// Maximum number of changes.
         limit: Option<String> = Limit(CHANGES_MAX),

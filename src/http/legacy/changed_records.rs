@@ -9,6 +9,7 @@ use futures::future::Either;
 use crate::http::HttpContext;
 use crate::http::extractors::{JsonObject, LenientFields, require_field};
 use crate::http::legacy::record_json::{self, KeyedRecordJson, RecordJson};
+use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::query_warnings::QueryWarnings;
 use crate::http::response;
 use crate::http::response::{BodyStream, HttpError, end_stamp};
@@ -23,6 +24,20 @@ use crate::image::{ChangedObject, DeletedObject, Image, ObjectChange, ObjectKind
 
 /// A caller that is further behind the newest change gets the full state.
 const LAG_MAX_MS: Millis = 10 * 60 * 1000;
+
+/// The fields in the body of both routes.
+pub(in crate::http) const CURSOR: &[Parameter] = &[
+    Parameter {
+        name: "offset",
+        description: "The header YAKt-Cursor of the last response; 0: the full state.",
+        kind: ParameterKind::Schema(r#"{"type": ["integer", "string"]}"#),
+    },
+    Parameter {
+        name: "timestamp",
+        description: "A time in place of an offset: seconds since 1970, or the header YAKt-Time of the last response.",
+        kind: ParameterKind::Schema(r#"{"type": ["number", "string"]}"#),
+    },
+];
 
 /// `POST broker_mgmt`.
 pub(in crate::http) async fn post_broker_mgmt(

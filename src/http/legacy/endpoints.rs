@@ -68,6 +68,28 @@ pub(crate) const BROKER_ID: &[Parameter] = &[Parameter {
     kind: ParameterKind::Text,
 }];
 
+/// The fields in the body of `get_broker_by_id`.
+pub(crate) const BROKER_LOOKUP: &[Parameter] = &[
+    Parameter {
+        name: "internalUUID",
+        description: "The internalUUID or the id of the broker.",
+        kind: ID_OR_TEXT,
+    },
+    Parameter {
+        name: "brokerId",
+        description: "Another name of internalUUID. The body must have one of them.",
+        kind: ID_OR_TEXT,
+    },
+];
+const ID_OR_TEXT: ParameterKind = ParameterKind::Schema(r#"{"type": ["integer", "string"]}"#);
+
+/// The field in the body of `get_topic_by_name`.
+pub(crate) const TOPIC_LOOKUP: &[Parameter] = &[Parameter {
+    name: "topic_name",
+    description: "The name of the topic.",
+    kind: ParameterKind::Text,
+}];
+
 /// This node.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct NodeInfo {

@@ -1,8 +1,11 @@
 //! The records of the original YAKt endpoints: `{"type", "name", "fields", "timestamp"}` under a key that
 //! names the object. Every field has its original spelling. `brokerEpoch` and `leaderEpoch` are additions.
 
+use std::borrow::Cow;
+
 use serde::Serialize;
-use utoipa::ToSchema;
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
 
 use crate::http::v1::json_views::{StatusJson, id, protocol_name, raw_broker_ids};
 use crate::ids::{Millis, Stamp, Uuid};
@@ -12,16 +15,32 @@ use crate::image::{
 };
 
 /// A record as requests have it.
-pub(super) struct RecordShape {
-    /// The accepted names.
+pub(in crate::http) struct RecordShape {
+    /// The accepted names. Responses have the first one.
     pub(super) names: &'static [&'static str],
     /// Its fields, with those that only the server sets: programs send whole records.
     pub(super) fields: &'static [&'static str],
+    /// The schema of the fields in a response, and its name.
+    pub(super) schema: fn() -> RefOr<Schema>,
+    pub(super) schema_name: fn() -> Cow<'static, str>,
 }
 
-pub(super) const BROKER: RecordShape = RecordShape {
-    names: &["RegisterBrokerRecord"],
-    fields: &[
+impl RecordShape {
+    /// `T` has the fields in a response.
+    const fn of<T: ToSchema>(
+        names: &'static [&'static str],
+        fields: &'static [&'static str],
+    ) -> Self {
+        Self { names, fields, schema: <T as PartialSchema>::schema, schema_name: T::name }
+    }
+}
+
+/// All records.
+pub(super) const SHAPES: [RecordShape; 5] = [BROKER, BROKER_CHANGE, TOPIC, PARTITION, PRODUCER_IDS];
+
+pub(in crate::http) const BROKER: RecordShape = RecordShape::of::<BrokerFields>(
+    &["RegisterBrokerRecord"],
+    &[
         "brokerId",
         "brokerHost",
         "brokerPort",
@@ -32,10 +51,10 @@ pub(super) const BROKER: RecordShape = RecordShape {
         "epoch",
         "brokerEpoch",
     ],
-};
-pub(super) const BROKER_CHANGE: RecordShape = RecordShape {
-    names: &["RegistrationChangeBrokerRecord", "BrokerRegistrationChangeBrokerRecord"],
-    fields: &[
+);
+pub(in crate::http) const BROKER_CHANGE: RecordShape = RecordShape::of::<ChangeFields>(
+    &["RegistrationChangeBrokerRecord", "BrokerRegistrationChangeBrokerRecord"],
+    &[
         "brokerId",
         "brokerHost",
         "brokerPort",
@@ -44,12 +63,12 @@ pub(super) const BROKER_CHANGE: RecordShape = RecordShape {
         "epoch",
         "brokerEpoch",
     ],
-};
-pub(super) const TOPIC: RecordShape =
-    RecordShape { names: &["TopicRecord"], fields: &["name", "topicUUID"] };
-pub(super) const PARTITION: RecordShape = RecordShape {
-    names: &["PartitionRecord"],
-    fields: &[
+);
+pub(in crate::http) const TOPIC: RecordShape =
+    RecordShape::of::<TopicFields>(&["TopicRecord"], &["name", "topicUUID"]);
+pub(in crate::http) const PARTITION: RecordShape = RecordShape::of::<PartitionFields>(
+    &["PartitionRecord"],
+    &[
         "partitionId",
         "topicUUID",
         "replicas",
@@ -60,11 +79,11 @@ pub(super) const PARTITION: RecordShape = RecordShape {
         "partitionEpoch",
         "leaderEpoch",
     ],
-};
-pub(super) const PRODUCER_IDS: RecordShape = RecordShape {
-    names: &["ProducerIdsRecord", "ProducerIDsRecord"],
-    fields: &["brokerId", "brokerEpoch", "producerId"],
-};
+);
+pub(in crate::http) const PRODUCER_IDS: RecordShape = RecordShape::of::<ProducerFields>(
+    &["ProducerIdsRecord", "ProducerIDsRecord"],
+    &["brokerId", "brokerEpoch", "producerId"],
+);
 
 /// A record in its envelope.
 #[derive(Serialize, ToSchema)]
@@ -87,7 +106,7 @@ pub(crate) struct RecordJson {
 /// What a record says.
 #[derive(Serialize, ToSchema)]
 #[serde(untagged)]
-enum FieldsJson {
+pub(super) enum FieldsJson {
     /// RegisterBrokerRecord.
     Broker(BrokerFields),
     /// RegistrationChangeBrokerRecord.
@@ -102,7 +121,7 @@ enum FieldsJson {
 
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct BrokerFields {
+pub(super) struct BrokerFields {
     /// Incarnation id.
     #[serde(rename = "internalUUID")]
     internal_uuid: String,
@@ -126,8 +145,8 @@ struct BrokerFields {
 
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct ChangeFields {
-    /// Incarnation id.
+pub(super) struct ChangeFields {
+    /// Incarnation id of the broker. A request can have the broker id instead.
     broker_id: String,
     /// Host of its first endpoint.
     broker_host: Option<String>,
@@ -144,7 +163,7 @@ struct ChangeFields {
 }
 
 #[derive(Serialize, ToSchema)]
-struct TopicFields {
+pub(super) struct TopicFields {
     /// Topic id.
     #[serde(rename = "topicUUID")]
     topic_uuid: String,
@@ -154,7 +173,7 @@ struct TopicFields {
 
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct PartitionFields {
+pub(super) struct PartitionFields {
     /// Index within its topic.
     partition_id: i32,
     /// Topic id.
@@ -179,8 +198,8 @@ struct PartitionFields {
 
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
-struct ProducerFields {
-    /// Incarnation id of the broker; null for a node that never registered.
+pub(super) struct ProducerFields {
+    /// Incarnation id of the broker; null for a node that never registered. A request can have the broker id instead.
     broker_id: Option<String>,
     /// Kafka's broker epoch.
     broker_epoch: i64,

@@ -52,8 +52,7 @@ pub(super) fn incomplete_topic(topic: TopicView<'_>) -> Option<String> {
         (0..).zip(topic.partitions()).take_while(|(index, it)| it.index() == *index).count();
     Some(format!(
         "Topic {name} {fault}, and Kafka's tools and clients fail on such a topic. Add partition {missing_index} \
-         with POST /create_partition. As soon as the topic has a partition, you can also delete it with \
-         kafka-topics.sh --delete --topic {name}."
+         with POST /create_partition. POST /v1/topics creates a topic with all its partitions."
     ))
 }
 

@@ -9,7 +9,7 @@
 //! response is *full*: it has everything that exists, and replaces what the caller had.
 
 pub(in crate::http) mod cursor;
-mod delta_json;
+pub(in crate::http) mod delta_json;
 pub(in crate::http) mod json_cache;
 pub(in crate::http) mod poll_scheduler;
 

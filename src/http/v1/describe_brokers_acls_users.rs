@@ -31,7 +31,7 @@ query_parameters! {
         /// Only entries that contain this text.
         q: Option<String> = Text,
         /// Start of the page: the next of the previous answer.
-        from: Option<String> = Unsigned,
+        from: Option<String> = RowNumber,
         /// Maximum number of entries.
         limit: Option<String> = Limit(ELEMENTS_MAX),
     }

@@ -19,12 +19,26 @@ use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{JsonObject, require_field};
 use crate::http::legacy::endpoints::check_may_write;
-use crate::http::query_parameters::query_parameters;
+use crate::http::query_parameters::{Parameter, ParameterKind, query_parameters};
 use crate::http::response::{HttpError, JsonReply};
 use crate::refusal;
 
 /// Maximum number of changes to describe.
 const CHANGES_MAX: usize = 1_000;
+
+/// The fields of the body.
+pub(crate) const FIELDS: &[Parameter] = &[
+    Parameter {
+        name: "api",
+        description: "Kafka's name of the API, such as CreateTopics.",
+        kind: ParameterKind::Text,
+    },
+    Parameter {
+        name: "request",
+        description: "The request, with the fields of Kafka's schema for that API.",
+        kind: ParameterKind::Schema(r#"{"type": "object", "additionalProperties": true}"#),
+    },
+];
 
 /// An example of a body.
 pub(crate) const EXAMPLE_BODY: &str =

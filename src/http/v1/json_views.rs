@@ -113,19 +113,19 @@ pub(crate) struct BrokerJson {
     log_dirs: Vec<String>,
     /// Those it takes no new replicas into.
     cordoned_log_dirs: Vec<String>,
-    /// How many replicas it has; only in `/v1/brokers`, as what follows.
+    /// How many replicas it has; only in `/v1/brokers`.
     #[serde(skip_serializing_if = "Option::is_none")]
     replica_count: Option<usize>,
-    /// How many partitions it leads.
+    /// How many partitions it leads; only in `/v1/brokers`.
     #[serde(skip_serializing_if = "Option::is_none")]
     leader_count: Option<usize>,
-    /// How many of its replicas are not in sync, with those that a reassignment adds.
+    /// How many of its replicas are not in sync, with those that a reassignment adds; only in `/v1/brokers`.
     #[serde(skip_serializing_if = "Option::is_none")]
     out_of_sync_count: Option<usize>,
-    /// When its registration changed last, milliseconds since 1970: for a fenced broker, when it was fenced.
+    /// When its registration changed last, milliseconds since 1970: for a fenced broker, when it was fenced. Only in `/v1/brokers`.
     #[serde(skip_serializing_if = "Option::is_none")]
     changed_at: Option<i64>,
-    /// Whether it leads only where no other replica is in sync.
+    /// Whether it leads only where no other replica is in sync; only in `/v1/brokers`.
     #[serde(skip_serializing_if = "Option::is_none")]
     demoted: Option<bool>,
 }

@@ -52,7 +52,7 @@ query_parameters! {
         /// true: ask the brokers for the sizes, which takes up to 15 seconds. Not with at.
         sizes: Option<String> = Flag,
         /// Start of the page: the next of the previous answer.
-        from: Option<String> = Range(0, u32::MAX.into()),
+        from: Option<String> = RowNumber,
         /// Maximum number of partitions.
         limit: Option<String> = Limit(PARTITIONS_MAX),
     }

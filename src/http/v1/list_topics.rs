@@ -55,7 +55,7 @@ query_parameters! {
         /// Start at this name; only in the order of names.
         from: Option<String> = Text,
         /// Number of topics to skip.
-        skip: Option<String> = Range(0, u32::MAX.into()),
+        skip: Option<String> = RowNumber,
         /// Maximum number of topics.
         limit: Option<String> = Limit(TOPICS_MAX),
     }

@@ -37,7 +37,7 @@ query_parameters! {
         /// Only the violations and the protection of this topic.
         topic: Option<String> = Text,
         /// Number of violations, and of protected topics, to skip.
-        skip: Option<String> = Range(0, u32::MAX.into()),
+        skip: Option<String> = RowNumber,
         /// Maximum number of violations, and of protected topics.
         limit: Option<String> = Limit(LISTED_MAX),
     }

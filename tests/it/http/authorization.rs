@@ -58,7 +58,9 @@ async fn every_route_requires_its_acl() {
             let required_acl = operation["description"].as_str();
             match (path.as_str(), required_acl) {
                 (_, None) => public_paths.push(path.as_str()),
-                ("/v1/topics", _) => assert_eq!(response.json()["topics"], json!([])),
+                ("/v1/topics", _) if method == "GET" => {
+                    assert_eq!(response.json()["topics"], json!([]))
+                }
                 ("/v1/partitions", _) => assert_eq!(response.json()["partitions"], json!([])),
                 // As the request itself is answered: topic by topic.
                 ("/v1/plan", _) => {
@@ -99,6 +101,28 @@ async fn moves_need_the_permissions_for_reassignments_and_for_throttles() {
             );
         }
     }
+}
+
+/// As in Kafka, the counts of a new topic need DescribeConfigs, and a refusal does not show that a topic exists.
+#[tokio::test]
+async fn whole_topic_needs_create_on_the_topic_or_the_cluster() {
+    let node = node_with_authorizer().await;
+    let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": 1}}).to_string();
+    send_raw_request(node.address(), "POST", "/register_broker", &[], &broker).await;
+    let create = async |credentials, name: &str| {
+        let body = json!({"name": name}).to_string();
+        let response = send_as_user(&node, credentials, "POST", "/v1/topics", &body).await;
+        (response.status, response.json()["partition_count"].as_i64())
+    };
+    let nobody = ("nobody", "n");
+    assert_eq!(create(("root", "r"), "existing").await, (200, Some(1)));
+    allow_operation(&node, "nobody", AclOperation::Create, Some("own")).await;
+    assert_eq!(create(nobody, "existing").await, (403, None));
+    assert_eq!(create(nobody, "other").await, (403, None));
+    assert_eq!(create(nobody, "own").await, (200, None));
+    allow_operation(&node, "nobody", AclOperation::Create, None).await;
+    allow_operation(&node, "nobody", AclOperation::DescribeConfigs, Some("other")).await;
+    assert_eq!(create(nobody, "other").await, (200, Some(1)));
 }
 
 #[tokio::test]

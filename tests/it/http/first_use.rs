@@ -70,6 +70,7 @@ async fn incomplete_topics_and_unknown_fields_get_a_warning() {
     let topic = write(&client, "/create_topic", json!({"name": "t", "partitions": 3}), 200).await;
     assert_says(&topic["warning"], "ignored: partitions. ");
     assert_says(&topic["warning"], "Topic t has no partitions");
+    assert_says(&topic["warning"], "POST /v1/topics creates");
     let add = async |index: i32, status| {
         let fields = json!({"topicUUID": topic["topicUUID"], "partitionId": index, "replicas": 1});
         write(&client, "/create_partition", fields, status).await

@@ -36,7 +36,11 @@ fn find_path_entry<'a>(document: &'a Value, path: &str) -> &'a Value {
     paths.iter().find(|(pattern, _)| is_match(pattern)).map_or(&Value::Null, |(_, entry)| entry)
 }
 
-fn check_against_schema(document: &Value, schema: &Value, value: &Value) -> Result<(), String> {
+pub(super) fn check_against_schema(
+    document: &Value,
+    schema: &Value,
+    value: &Value,
+) -> Result<(), String> {
     if let Some(target) = schema["$ref"].as_str() {
         let target = document.pointer(&target[1..]).expect("references lead somewhere");
         return check_against_schema(document, target, value);
@@ -58,6 +62,9 @@ fn check_against_schema(document: &Value, schema: &Value, value: &Value) -> Resu
         && !allowed_values.contains(value)
     {
         return Err(format!("{value} is none of {allowed_values:?}"));
+    }
+    if let Some(constant) = schema.get("const").filter(|constant| *constant != value) {
+        return Err(format!("{value} is not {constant}"));
     }
     if let Some(items) = value.as_array() {
         items.iter().try_for_each(|item| check_against_schema(document, &schema["items"], item))?;

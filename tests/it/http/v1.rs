@@ -257,7 +257,9 @@ async fn console_assets_are_cacheable() {
     let if_none_match = [("If-None-Match", page.header("etag").expect("a tag"))];
     assert_eq!(get("/", &if_none_match).await.status, 304);
     let script =
-        page.body.split('"').find(|part| part.starts_with("/console/main.js")).expect("a link");
+        page.body.split('"').find(|part| part.starts_with("console/main.js")).expect("a link");
+    assert!(!page.body.contains("=\"/"), "an absolute URL fails under a path prefix");
+    let script = &format!("/{script}");
     let plain_response = get(script, &[("Accept-Encoding", "gzip, deflate;q=0")]).await;
     assert_eq!(plain_response.header("cache-control"), Some("max-age=31536000, immutable"));
     assert_eq!(plain_response.header("content-encoding"), None);
@@ -324,7 +326,7 @@ async fn dry_run_changes_nothing_on_any_route() {
             ),
         }
     }
-    assert_eq!(refused_count, 11, "all of the original endpoints that write, in each spelling");
+    assert_eq!(refused_count, 12, "/v1/topics, and the original writes in each spelling");
     assert_eq!(client.post("/create_topic?dryRun=true", &create_topic_body("x")).await.status, 400);
     assert_eq!(
         client.post("/create_topic?dry_run=false&_=1", &create_topic_body("x")).await.status,

@@ -30,13 +30,14 @@ use testkit::broker::heartbeat_request;
 use views::Mirrors;
 
 /// Each round has all these steps, in a random order.
-const STEPS: [&str; 19] = [
+const STEPS: [&str; 20] = [
     "/register_broker",
     "/register_broker",
     "/register_broker",
     "/register_broker_change",
     "/register_broker_change",
     "/unregister_broker",
+    "/v1/topics",
     "/create_topic",
     "/create_partition",
     "/add_replica",
@@ -141,10 +142,11 @@ impl RandomQuorum {
         let fields = self.random_fields(step, mirrors)?;
         let (method, body) = match step {
             "/unregister_broker" => ("DELETE", fields.to_string()),
+            "/v1/topics" => ("POST", fields.to_string()),
             _ => ("POST", record_body(record_name(step), fields)),
         };
         let response = send(self.any_node(), method, step, &body).await;
-        assert!([200, 400, 403, 404, 504].contains(&response.status), "{body}: {response:?}");
+        assert!([200, 400, 403, 404, 409, 504].contains(&response.status), "{body}: {response:?}");
         Some(response.status == 200)
     }
 
@@ -165,7 +167,7 @@ impl RandomQuorum {
                 json!({"brokerId": broker_name?, "brokerStatus": status})
             }
             "/unregister_broker" | "/record_producer" => json!({"brokerId": broker_name?}),
-            "/create_topic" => json!({"name": TOPIC_NAMES.choose(random)}),
+            "/create_topic" | "/v1/topics" => json!({"name": TOPIC_NAMES.choose(random)}),
             "/create_partition" => json!({
                 "topicUUID": mirrors.objects("topic").choose(random)?["id"],
                 "partitionId": random.random_range(0..4),

@@ -26,6 +26,7 @@ parameters = { order = "desc" }
 # Some of their parameters exclude or need each other.
 [[operations]]
 include-path = ["/v1/deltas", "/v1/acls", "/v1/partitions", "/v1/topics"]
+include-method = "GET"
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400"]
 
 # Not every text is a time.
@@ -41,6 +42,12 @@ checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "404", "409"]
 [[operations]]
 include-method = ["POST", "PUT", "DELETE"]
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "404", "409"]
+
+# Bodies in JSON are read leniently: a number can stand for a text, null for an absent field, and some fields are ignored.
+[[operations]]
+include-method = "POST"
+include-path-regex = "^/([a-z_]+|v1/topics)$"
+checks.negative_data_rejection.enabled = false
 """
 TOOL = REPOSITORY / "target" / "compat" / "schemathesis" / "bin" / "st"
 

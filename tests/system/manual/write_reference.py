@@ -278,6 +278,11 @@ def kafka_apis(node: SampleNode) -> str:
 LINES_MAX = 24
 SECONDS_OF_STREAM = 1
 
+PAGES = (
+    "A list that has more rows than its `limit` returns `next`, which the next request passes as `from`. In most lists that is a row "
+    "number, and so is `skip`. A change between two requests moves the rows, so a page can skip or repeat some. To get each row once, pass "
+    "the header `YAKt-Offset` of the first page as `at` with all further pages. `sizes=true` does not work with `at`."
+)
 ORIGINAL_ERRORS = [
     "| call | status | reason |",
     "| --- | --- | --- |",
@@ -289,23 +294,47 @@ ORIGINAL_ERRORS = [
     "| register a producer for an unknown broker | 404 | Producer ids belong to a broker. |",
     "| register a producer for a broker that is CLOSED | 403 | Only a registered broker gets producer ids. |",
 ]
-SECTIONS = [
-    "## Version 1",
-    "## Health and metrics",
-    (
+# By the tag of an operation.
+SECTIONS = {
+    "v1": "## Version 1",
+    "monitoring": "## Health and metrics",
+    "original": (
         "## Original API\n\nThese routes read and [write single records](../programs.md#the-original-endpoints). Some have two spellings. "
         "New programs should use `/v1` and Kafka's protocol. Each route that takes a broker's `internalUUID` also takes its id.\n\n"
         "A successful write has the field `warning` and the header `YAKt-Warning` if it has ignored an unknown field, if its topic has no partitions "
         "or a gap in their ids, or if its reassignment waits for a broker that was registered over HTTP.\n\n"
         "The following calls fail:\n\n" + "\n".join(ORIGINAL_ERRORS)
     ),
-]
+}
 
 
-def section_of(path: str) -> int:
-    if path.startswith("/v1/"):
-        return 0
-    return 1 if path in ("/healthz", "/readyz", "/metrics", "/openapi.json") else 2
+def delta_kinds(schemas: Json) -> str:
+    """The key and the value of each kind of change in /v1/deltas."""
+
+    def resolve(reference: Json) -> Json:
+        return schemas[reference["$ref"].rpartition("/")[2]]
+
+    variants = [resolve(it)["properties"] for it in schemas["DeltaJson"]["oneOf"]]
+    deletions = {it["kind"]["const"]: it["value"] for it in variants if it["op"]["const"] == "delete"}
+    text = [
+        "## Keys and values of deltas",
+        "Each change in [`/v1/deltas`](#get-v1deltas) has a `kind`, a `key`, an `op` and a `value`. The first three are strings.",
+    ]
+    for variant in (it for it in variants if it["op"]["const"] == "set"):
+        kind = variant["kind"]["const"]
+        deletion = deletions[kind]["description"] if kind in deletions else "This kind is never deleted."
+        fields = resolve(variant["value"])["properties"]
+        rows = [f"| `{name}` | {it['description']} |" for name, it in fields.items()]
+        text += [f"### Kind `{kind}`", f"Key: {variant['key']['description']} {deletion}"]
+        text.append("\n".join(["| field of the value | meaning |", "| --- | --- |", *rows]))
+    return "\n\n".join(text)
+
+
+def body_fields(operation: Json) -> list[Json]:
+    """The fields of a JSON body, in the form of parameters. Records have examples instead."""
+    body = operation.get("requestBody", {}).get("content", {}).get("application/json", {})
+    fields = body.get("schema", {}).get("properties", {})
+    return [] if "fields" in fields else [it | {"name": name, "in": "body"} for name, it in fields.items()]
 
 
 def meaning(parameter: Json) -> str:
@@ -334,24 +363,26 @@ def http(node: SampleNode) -> str:
     ]
     actions = ", ".join(f"`{name}`" for name in read_actions())
     text.append(f"The values of `action` are {actions}. The part before the dot selects all of its kind.")
+    text += ["## Pages", PAGES]
     calls = Calls(node)
-    sections = set()
-    for path, operations in sorted(document["paths"].items(), key=lambda it: (section_of(it[0]), it[0])):
-        if section_of(path) not in sections:
-            sections.add(section_of(path))
-            text.append(SECTIONS[section_of(path)])
+    tags = []
+    routes = [(next(iter(operations.values()))["tags"][0], path, operations) for path, operations in document["paths"].items()]
+    for tag, path, operations in sorted(routes, key=lambda it: (list(SECTIONS).index(it[0]), it[1])):
+        if tag not in tags:
+            tags.append(tag)
+            text.append(SECTIONS[tag])
         for method, operation in sorted(operations.items()):
             text.append(f"### {method.upper()} {path}")
             text.append(operation["summary"])
             if needs := operation.get("description"):
                 text.append(needs)
-            own = [it for it in operation["parameters"] if it["name"] != "consistent"]
+            own = [it for it in operation["parameters"] if it["name"] != "consistent"] + body_fields(operation)
             if own:
                 rows = [f"| `{it['name']}` | {it['in']} | {meaning(it)} |" for it in own]
                 text.append("\n".join(["| parameter | in | meaning |", "| --- | --- | --- |", *rows]))
             if shown := calls.example(method.upper(), path, operation):
                 text.append(shown)
-    return page(text)
+    return page([*text, delta_kinds(document["components"]["schemas"])])
 
 
 class Calls:
