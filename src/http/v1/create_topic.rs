@@ -118,9 +118,10 @@ fn parse_topic(body: &LenientFields) -> Result<CreatableTopic, HttpError> {
         )));
     }
     let configs = body.get_object("config")?.into_iter().flatten().map(parse_config);
+    let partitions = body.get_number("partitions")?.unwrap_or_else(|| DEFAULT_COUNT.into());
     Ok(CreatableTopic::default()
         .with_name(TopicName(require_field("name", body.get_text("name")?)?.into()))
-        .with_num_partitions(body.get_number("partitions")?.unwrap_or(DEFAULT_COUNT.into()))
+        .with_num_partitions(partitions)
         .with_replication_factor(body.get_number("replication_factor")?.unwrap_or(DEFAULT_COUNT))
         .with_configs(configs.collect::<Result<_, _>>()?))
 }

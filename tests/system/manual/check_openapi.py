@@ -23,10 +23,15 @@ to = 0
 include-path = "/v1/audit"
 parameters = { order = "desc" }
 
+# Their bodies are read leniently: a number can stand for a text, null for an absent field, and some fields are ignored.
+[[operations]]
+include-name-regex = "^POST /([a-z_]+|v1/topics)$"
+checks.negative_data_rejection.enabled = false
+checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "404", "409"]
+
 # Some of their parameters exclude or need each other.
 [[operations]]
 include-path = ["/v1/deltas", "/v1/acls", "/v1/partitions", "/v1/topics"]
-include-method = "GET"
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400"]
 
 # Not every text is a time.
@@ -42,12 +47,6 @@ checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "404", "409"]
 [[operations]]
 include-method = ["POST", "PUT", "DELETE"]
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "404", "409"]
-
-# Bodies in JSON are read leniently: a number can stand for a text, null for an absent field, and some fields are ignored.
-[[operations]]
-include-method = "POST"
-include-path-regex = "^/([a-z_]+|v1/topics)$"
-checks.negative_data_rejection.enabled = false
 """
 TOOL = REPOSITORY / "target" / "compat" / "schemathesis" / "bin" / "st"
 
