@@ -50,6 +50,7 @@ const TABLES: &[(&str, &str, &[&str])] = &[
     (BENCHMARKS, "polls", &[
         "many.deltas.all", "many.deltas.write", "many.deltas.http_write", "many.deltas.kb",
         "many.watch.all", "many.watch.write", "many.watch.http_write", "many.watch.kb",
+        "many.filters.cpu", "many.slow.mb",
     ]),
 ];
 
