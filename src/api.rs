@@ -81,7 +81,7 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Encodable, Message, Request, StrBytes};
 
-use crate::ids::{BrokerEpoch, BrokerId};
+use crate::ids::{ApiKey, BrokerEpoch, BrokerId};
 use crate::refusal::{self, Refusal};
 use crate::rules::{Decision, DecisionContext, RECORDS_PER_DECISION_MAX, ReadContext};
 
@@ -163,6 +163,10 @@ pub trait WriteRequest: Request<Response: Send + 'static> + Send + 'static {
 fn count_items(items: impl Iterator) -> usize {
     items.take(COUNTED_ITEMS_MAX).count()
 }
+
+/// The APIs that use [`count_items`], so that finding the size of a response is work of its own.
+pub(crate) const COUNTING_APIS: [ApiKey; 3] =
+    [ApiKey::DescribeAcls, ApiKey::ListPartitionReassignments, ApiKey::ListConfigResources];
 
 /// Most items that [`count_items`] counts.
 pub(crate) const COUNTED_ITEMS_MAX: usize = 20_000;

@@ -354,7 +354,7 @@ async fn await_applied<T: Send>(
 }
 
 /// Whether this DescribeQuorum request has YAKt's tagged field. Kafka defines none.
-fn is_health_request(kafka_request: &KafkaRequest) -> bool {
+pub(crate) fn is_health_request(kafka_request: &KafkaRequest) -> bool {
     let request = kafka_request.request::<DescribeQuorumRequest>();
     request.is_some_and(|request| !request.unknown_tagged_fields.is_empty())
 }

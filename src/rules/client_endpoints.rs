@@ -93,14 +93,10 @@ fn is_known_to_run(view: &ReadContext<'_>, controller: BrokerId) -> bool {
 
 /// The security protocol of the listener that the caller uses.
 fn caller_security_protocol(view: &ReadContext<'_>) -> i16 {
-    security_protocol(view, &view.caller.listener)
-}
-
-/// The security protocol of a listener of the controllers.
-fn security_protocol(view: &ReadContext<'_>, listener: &str) -> i16 {
     let Settings { listener_security_protocol_map: map, controller_listener_names, .. } =
         view.settings;
-    let protocol = listeners::protocol_of(listener, map.as_ref(), controller_listener_names);
+    let protocol =
+        listeners::protocol_of(&view.caller.listener, map.as_ref(), controller_listener_names);
     protocol.and_then(listeners::number_of).unwrap_or(PLAINTEXT)
 }
 
@@ -164,7 +160,6 @@ fn stand_in_for_controller(
     view: &ReadContext<'_>,
     brokers: &ReachableBrokers,
 ) -> Option<AdvertisedNode> {
-    let protocol = caller_security_protocol(view);
     // A listener on all interfaces also has a loopback address, but not for a client on another host.
     let is_local_caller =
         view.caller.local_addr.is_none_or(|it| it.ip().to_canonical().is_loopback())
@@ -173,7 +168,7 @@ fn stand_in_for_controller(
         let broker = view.image.broker(node.id).filter(|it| view.image.is_sessionless(it.id))?;
         let (controller, listener) = controller_at_address(view, broker)?;
         let is_usable = !node.fenced
-            && security_protocol(view, &listener.name) == protocol
+            && listener.name == view.caller.listener
             && (is_local_caller || !is_loopback(&node.host));
         is_usable.then_some((node, controller))
     });

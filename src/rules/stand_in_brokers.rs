@@ -114,7 +114,8 @@ impl BrokerHistories {
     /// processes that have replaced them.
     ///
     /// Such a process has entered outside the ISR and the ELR. If it had led or copied since, it would be in one of them,
-    /// or another process would, until an unclean election of a stand-in, which leaves the partition recovering.
+    /// or another process would, until an unclean election of a stand-in, which leaves the partition recovering. A partition
+    /// that was added later can begin with a process and a stand-in in its ISR, but then acknowledges nothing with `acks=all`.
     pub(super) fn has_had_no_records(
         &self,
         topic: TopicView<'_>,

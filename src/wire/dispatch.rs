@@ -35,6 +35,7 @@ use super::pending_request::{
 };
 use super::pre_auth_responses;
 use super::read_requests::ReadHandler;
+use super::read_turns::ReadSender;
 use super::rejection_log::RejectionLog;
 use super::session::ClientSession;
 
@@ -201,9 +202,13 @@ impl Dispatcher {
     }
 
     /// Passes a request about the quorum to its handler. Only DescribeQuorum is a read, which needs a turn.
-    pub(super) fn begin_quorum_request(&self, kafka_request: KafkaRequest) -> RequestStage {
+    pub(super) fn begin_quorum_request(
+        &self,
+        kafka_request: KafkaRequest,
+        sender: ReadSender,
+    ) -> RequestStage {
         if kafka_request.api == ApiKey::DescribeQuorum {
-            self.reads.begin_quorum_description(kafka_request)
+            self.reads.begin_quorum_description(kafka_request, sender)
         } else {
             RequestStage::from_handler(&*self.context.leader.quorum, kafka_request)
         }

@@ -26,6 +26,7 @@ use super::envelope;
 use super::frame::{ResponseFrameHeader, put_frame};
 use super::metadata_fetch::SplitResponse;
 use super::outcome::RequestOutcome;
+use super::read_turns::ReadSender;
 use super::session::ClientSession;
 
 /// A request in flight.
@@ -118,17 +119,25 @@ impl PendingRequest {
         session: &ClientSession,
         cx: &mut Context<'_>,
     ) -> Poll<RequestOutcome> {
+        let sender = match self.response_format.wrapper {
+            ResponseWrapper::Plain => ReadSender::Client,
+            ResponseWrapper::Envelope(_) | ResponseWrapper::Forwarded => ReadSender::Forwarder,
+        };
         loop {
             match std::mem::replace(&mut self.stage, RequestStage::Taken) {
                 RequestStage::Read { request, kafka_request } => {
-                    self.stage =
-                        dispatcher.reads.begin_read(request, kafka_request, &dispatcher.budget)
+                    self.stage = dispatcher.reads.begin_read(
+                        request,
+                        kafka_request,
+                        sender,
+                        &dispatcher.budget,
+                    )
                 }
                 RequestStage::Fetch(queued_fetch) => {
                     self.stage = dispatcher.begin_fetch(session, queued_fetch)
                 }
                 RequestStage::Quorum(kafka_request) => {
-                    self.stage = dispatcher.begin_quorum_request(kafka_request)
+                    self.stage = dispatcher.begin_quorum_request(kafka_request, sender)
                 }
                 RequestStage::Write(mut reply) => match reply.poll_unpin(cx) {
                     Poll::Ready(Ok(RequestResult { result, offset, times })) => {

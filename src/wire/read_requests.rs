@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use crate::api::AnyReadRequest;
+use crate::api::{AnyReadRequest, COUNTED_ITEMS_MAX, COUNTING_APIS};
 use crate::controller::kafka_request::KafkaRequest;
 use crate::controller::large_reads::{RUNNING_READS_MAX, SMALL_READ_ITEMS_MAX};
+use crate::controller::leader_router::is_health_request;
 use crate::feed::PublishedState;
 use crate::ids::ApiKey;
 use crate::metrics::CloseReason;
@@ -24,7 +25,7 @@ use super::context::{WireContext, read_context};
 use super::memory_budget::MemoryBudget;
 use super::outcome::RequestOutcome;
 use super::pending_request::{RequestStage, ShutdownPolicy};
-use super::read_turns::{ReadLine, ReadLines, request_items};
+use super::read_turns::{ReadLine, ReadLines, ReadSender, request_items};
 
 /// The first requests of clients. They wait for a cluster that is about to start.
 const BOOTSTRAP_APIS: [ApiKey; 2] = [ApiKey::Metadata, ApiKey::DescribeCluster];
@@ -37,7 +38,10 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 /// wait it creates about 40 MB a second, so clients that never read slow the others down, and do not stop them.
 const MEMORY_WAIT_PER_ITEM: Duration = Duration::from_micros(1);
 
-const _: () = assert!(crate::api::COUNTED_ITEMS_MAX > SMALL_READ_ITEMS_MAX);
+/// The work of a first turn that counts objects. Counting one takes about a twentieth of the time for an item.
+const COUNTING_ITEMS: usize = COUNTED_ITEMS_MAX / 20;
+
+const _: () = assert!(COUNTED_ITEMS_MAX > SMALL_READ_ITEMS_MAX);
 
 /// Responses that may contain more topics and partitions than this are created in the queue of the largest reads. Smaller
 /// ones never wait for that queue.
@@ -95,6 +99,7 @@ impl ReadHandler {
         &self,
         request: Box<dyn AnyReadRequest>,
         kafka_request: KafkaRequest,
+        sender: ReadSender,
         budget: &Arc<MemoryBudget>,
     ) -> RequestStage {
         let context = &self.shared.context;
@@ -111,25 +116,29 @@ impl ReadHandler {
         let read = Read { shared: Arc::clone(&self.shared), request, kafka_request };
         let budget = Arc::clone(budget);
         let response = async move {
-            read.answer_in_turn(&budget).await.unwrap_or(RequestOutcome::Close(CloseReason::Failed))
+            read.answer_in_turn(sender, &budget)
+                .await
+                .unwrap_or(RequestOutcome::Close(CloseReason::Failed))
         };
         RequestStage::Async { response: Box::pin(response), on_shutdown: ShutdownPolicy::Cancel }
     }
 
-    /// Passes a DescribeQuorum request to its handler in its turn. The response has a row for each broker. It can also have
-    /// the health, for which the handler looks at the partitions of a small cluster on the worker.
-    pub(super) fn begin_quorum_description(&self, kafka_request: KafkaRequest) -> RequestStage {
+    /// Passes a DescribeQuorum request to its handler in its turn. The response has a row for each broker. For the health,
+    /// the handler also looks at the partitions of a small cluster on the worker.
+    pub(super) fn begin_quorum_description(
+        &self,
+        kafka_request: KafkaRequest,
+        sender: ReadSender,
+    ) -> RequestStage {
+        let items = {
+            let image = &self.shared.context.published.borrow().image;
+            let partition_count =
+                if is_health_request(&kafka_request) { image.counts().partitions } else { 0 };
+            image.brokers().len().saturating_add(partition_count)
+        };
         let shared = Arc::clone(&self.shared);
         let response = async move {
-            let items = {
-                let image = &shared.context.published.borrow().image;
-                image
-                    .counts()
-                    .partitions
-                    .min(SMALL_READ_ITEMS_MAX)
-                    .saturating_add(image.brokers().len())
-            };
-            shared.lines.wait_on_workers(items).await;
+            shared.lines.wait_on_workers(items, sender).await;
             RequestOutcome::from(shared.context.leader.quorum.serve(kafka_request).await)
         };
         RequestStage::Async { response: Box::pin(response), on_shutdown: ShutdownPolicy::Cancel }
@@ -138,7 +147,11 @@ impl ReadHandler {
 
 impl Read {
     /// `None` after a panic on the thread of a queue.
-    async fn answer_in_turn(self, budget: &MemoryBudget) -> Option<RequestOutcome> {
+    async fn answer_in_turn(
+        self,
+        sender: ReadSender,
+        budget: &MemoryBudget,
+    ) -> Option<RequestOutcome> {
         let shared = Arc::clone(&self.shared);
         let SharedReadState { context, lines, topic_creator } = &*shared;
         if BOOTSTRAP_APIS.contains(&self.kafka_request.api)
@@ -148,10 +161,12 @@ impl Read {
         }
 
         let request_items = request_items(self.kafka_request.body.len());
+        let is_counted = COUNTING_APIS.contains(&self.kafka_request.api);
+        let examined_items = request_items.max(if is_counted { COUNTING_ITEMS } else { 0 });
         let ExaminedRead { read, state, response_items, missing_topics } =
-            match lines.line_for(request_items) {
+            match lines.line_for(examined_items, sender) {
                 ReadLine::OnWorkers(turns) => {
-                    turns.take(request_items).await;
+                    turns.take(examined_items).await;
                     self.examine()?
                 }
                 ReadLine::OnThread(queue) => queue.run(|| self.examine()).await.ok()??,
@@ -160,7 +175,7 @@ impl Read {
         let (mut state_before_creation, mut settings) = (None, None);
         if let Some(missing_topics) = missing_topics {
             // Collecting the settings of the brokers takes a step for each of them.
-            lines.wait_on_workers(state.image.brokers().len()).await;
+            lines.wait_on_workers(state.image.brokers().len(), sender).await;
             let creation =
                 topic_creator.create_topics(missing_topics, context, &state, &read.kafka_request);
             let creation = Box::pin(creation).await;
@@ -179,7 +194,7 @@ impl Read {
         let items = response_items.max(request_items);
         let version = read.kafka_request.version;
         let respond = move || read.respond(state_before_creation, settings.as_deref());
-        match lines.line_for(items) {
+        match lines.line_for(items, sender) {
             ReadLine::OnWorkers(turns) => {
                 turns.take(items).await;
                 Some(respond())

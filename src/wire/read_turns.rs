@@ -6,6 +6,9 @@
 //! Reads of the same order of magnitude wait in one line, so a small read never waits behind large ones. The lines of up
 //! to 1,000 items run on the workers, and each pauses after [`ROUND_ITEMS_MAX`] until the other tasks have run. The two
 //! lines of larger reads each have the thread of a [`LargeReadQueue`].
+//!
+//! A broker or a follower forwards reads on the connection of its writes, whose responses wait for those of the reads. So
+//! forwarded reads have a line of their own, except for the largest.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -36,12 +39,21 @@ pub(super) fn request_items(bytes: usize) -> usize {
 /// The lines of one node.
 pub(super) struct ReadLines {
     on_workers: [ReadTurns; WORKER_LINES_ITEMS_MAX.len()],
+    forwarded_reads: ReadTurns,
     medium_reads: LargeReadQueue,
     pub(super) large_reads: LargeReadQueue,
     /// For decoding long requests.
     pub(super) long_requests: Arc<ReadTurns>,
     /// For sending the parts of long responses.
     pub(super) long_responses: Arc<ReadTurns>,
+}
+
+/// Who has sent a read to this node.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadSender {
+    Client,
+    /// A broker or a follower, for its client.
+    Forwarder,
 }
 
 /// Where a read waits and runs.
@@ -54,6 +66,7 @@ impl ReadLines {
     pub(super) fn new() -> Self {
         Self {
             on_workers: Default::default(),
+            forwarded_reads: ReadTurns::default(),
             medium_reads: LargeReadQueue::new("kafka-medium"),
             large_reads: LargeReadQueue::new("kafka-reads"),
             long_requests: Arc::default(),
@@ -62,7 +75,10 @@ impl ReadLines {
     }
 
     /// The line for work on this many items.
-    pub(super) fn line_for(&self, items: usize) -> ReadLine<'_> {
+    pub(super) fn line_for(&self, items: usize, sender: ReadSender) -> ReadLine<'_> {
+        if sender == ReadSender::Forwarder && items <= SMALL_READ_ITEMS_MAX {
+            return ReadLine::OnWorkers(&self.forwarded_reads);
+        }
         let mut worker_lines = WORKER_LINES_ITEMS_MAX.iter().zip(&self.on_workers);
         match worker_lines.find(|(items_max, _)| items <= **items_max) {
             Some((_, turns)) => ReadLine::OnWorkers(turns),
@@ -72,9 +88,9 @@ impl ReadLines {
     }
 
     /// Waits for a turn for work that cannot leave the workers. Much work waits in their last line.
-    pub(super) async fn wait_on_workers(&self, items: usize) {
+    pub(super) async fn wait_on_workers(&self, items: usize, sender: ReadSender) {
         let [.., last_line] = &self.on_workers;
-        match self.line_for(items) {
+        match self.line_for(items.min(SMALL_READ_ITEMS_MAX), sender) {
             ReadLine::OnWorkers(turns) => turns.take(items).await,
             ReadLine::OnThread(_) => last_line.take(items).await,
         }
@@ -158,6 +174,7 @@ mod tests {
     use std::future::poll_fn;
     use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+    use super::ReadSender::{Client, Forwarder};
     use super::*;
 
     const READS: usize = 1_000;
@@ -185,7 +202,7 @@ mod tests {
             for _ in 0..READS {
                 let (lines, read_count) = (Arc::clone(&lines), Arc::clone(&read_count));
                 tokio::spawn(async move {
-                    lines.wait_on_workers(items).await;
+                    lines.wait_on_workers(items, Client).await;
                     read_count.fetch_add(1, Relaxed);
                 });
             }
@@ -210,13 +227,16 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn small_read_does_not_wait_in_the_line_of_larger_ones() {
+    async fn small_and_forwarded_reads_do_not_wait_in_the_lines_of_others() {
         let lines = ReadLines::new();
-        lines.wait_on_workers(ROUND_ITEMS_MAX).await;
-        assert!(lines.wait_on_workers(1_000).now_or_never().is_none());
-        assert!(lines.wait_on_workers(100).now_or_never().is_some());
+        lines.wait_on_workers(ROUND_ITEMS_MAX, Client).await;
+        assert!(lines.wait_on_workers(1_000, Client).now_or_never().is_none());
+        assert!(lines.wait_on_workers(1_000, Forwarder).now_or_never().is_some());
+        assert!(lines.wait_on_workers(100, Client).now_or_never().is_some());
         let _running_read = lines.large_reads.permits().acquire_owned().await;
-        let ReadLine::OnThread(queue) = lines.line_for(SMALL_READ_ITEMS_MAX) else { panic!() };
+        let ReadLine::OnThread(queue) = lines.line_for(SMALL_READ_ITEMS_MAX, Client) else {
+            panic!()
+        };
         assert_eq!(queue.run(|| "answered").await, Ok("answered"));
     }
 }

@@ -9,11 +9,13 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, TopicName};
 use tempfile::TempDir;
 use testkit::node::{CLUSTER, Node};
+use tokio::net::TcpSocket;
 use tokio::runtime::Runtime;
 use yakt::ids::Uuid;
 
 use crate::binary::{start_standalone, successful_stdout, temp_directory, yakt_command};
-use crate::http::broker_configs::{FILE, describe_configs_body, serve_bodies};
+use crate::http::broker_configs::{FILE, describe_configs_body, serve_bodies, serve_bodies_at};
+use crate::remedies::wait_until;
 use crate::requests::{self, str_bytes};
 
 const KEY: &str = "auto.create.topics.enable";
@@ -40,10 +42,14 @@ impl Site {
     /// Starts a broker that responds with these bodies in turn. Returns the number of its requests.
     fn start_broker(&self, id: i32, bodies: Vec<Vec<u8>>) -> Arc<AtomicUsize> {
         let (port, request_count) = self.runtime.block_on(serve_bodies(bodies));
+        self.register_broker(id, port);
+        request_count
+    }
+
+    fn register_broker(&self, id: i32, port: u16) {
         let mut request = requests::broker_registration(id, CLUSTER, Uuid::from_u128(port.into()));
         (request.listeners[0].host, request.listeners[0].port) = ("127.0.0.1".into(), port);
         self.node.start_broker(&request);
-        request_count
     }
 
     /// Asks for this topic, and returns the error code.
@@ -116,11 +122,21 @@ fn failure_counts_until_the_broker_answers() {
     );
     assert_eq!(site.created_topic("first"), Some((1, 1)));
     // The node asks again after two seconds.
-    let is_refused = (0..300).any(|number| {
-        std::thread::sleep(Duration::from_millis(100));
-        site.created_topic(&format!("later-{number}")).is_none()
+    let mut names = (0..).map(|number| format!("later-{number}"));
+    wait_until(|| site.created_topic(&names.next().unwrap()).is_none());
+}
+
+#[test]
+fn broker_that_opens_its_port_after_it_is_unfenced_is_asked() {
+    let site = Site::start("");
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    site.register_broker(1, socket.local_addr().unwrap().port());
+    site.runtime.spawn(async move {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        serve_bodies_at(socket.listen(8).unwrap(), vec![describe_configs_body(FORBIDS)]);
     });
-    assert!(is_refused);
+    assert_eq!(site.created_topic("odrers"), None);
 }
 
 #[test]

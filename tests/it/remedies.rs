@@ -373,7 +373,7 @@ fn raised_timeouts_outlast_the_pauses_of_leaders() {
 
 #[track_caller]
 #[expect(clippy::disallowed_methods, reason = "it polls other processes")]
-fn wait_until(mut condition: impl FnMut() -> bool) {
+pub(crate) fn wait_until(mut condition: impl FnMut() -> bool) {
     let started_at = Instant::now();
     while !condition() {
         assert!(started_at.elapsed() < Duration::from_secs(180), "the condition stays false");

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use testkit::node::{Node, three_voter_configs};
 
 use crate::binary::{YAKT, start_standalone, temp_directory, yakt_command};
+use crate::remedies::wait_until;
 use crate::requests::create_topic_request;
 
 #[track_caller]
@@ -61,13 +62,7 @@ fn new_client_reaches_the_stand_in_after_a_failover() {
         node.wait_until_ready();
         // The new leader counts the old one as running for a moment.
         let expected = (vec![format!("101@{}", node.kafka_address())], 101);
-        let is_listed = (0..600).any(|_| {
-            listed_nodes(node) == expected || {
-                std::thread::sleep(std::time::Duration::from_millis(50));
-                false
-            }
-        });
-        assert!(is_listed, "{:?}", listed_nodes(node));
+        wait_until(|| listed_nodes(node) == expected);
         let request = create_topic_request(&format!("orders-{index}"), 1, 1);
         assert_eq!(node.send_request(&request, 7).topics[0].error_code, 0);
     }

@@ -4,6 +4,7 @@
 //! of the past.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use anyhow::Context;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{BrokerFile, BrokerFiles};
 use crate::client::broker_client::BrokerConnector;
@@ -22,11 +23,16 @@ use crate::image::{BrokerRegistration, Image};
 use crate::locks::lock;
 use crate::settings::Settings;
 use crate::sockets::open_files::OpenFileBudget;
+use crate::time_and_random::{Clock, SystemClock};
 
 /// The time for the connection to a broker, the login and its responses: up to ten round trips.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Requests of clients wait for a broker until this time after the start of the request to it.
 const CALLER_TIMEOUT: Duration = Duration::from_secs(2);
+/// A broker opens its port only when it has learned that it is unfenced. Until this time after that, a closed port is no
+/// failure yet.
+const PORT_OPENING_TIME: Duration = Duration::from_millis(1_500);
+const PORT_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// The time between the first two attempts. It doubles with each attempt.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(2);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(120);
@@ -169,17 +175,24 @@ impl BrokerFileCache {
             .map_or(RETRY_DELAY_MIN, |attempt| (attempt.retry_delay * 2).min(RETRY_DELAY_MAX));
         let is_retry = last_attempt.is_some();
         let id = broker.id;
+        let unfenced_ms = SystemClock::new().now().saturating_sub(current_broker.stamp.time);
+        let unfenced_time = Duration::from_millis(unfenced_ms.max(0).unsigned_abs());
+        let port_deadline = Instant::now() + PORT_OPENING_TIME.saturating_sub(unfenced_time);
         let listeners = current_broker.end_points.clone();
         let connections = Arc::clone(&self.connection_permits);
         let request = async move {
             let _permit = connections.acquire().await?;
             let exchange = async {
                 let security = connector.security_with_public_error().await?;
-                BrokerFile::fetch_from_broker(
-                    &mut connector.connect(&listeners, &security).await?,
-                    id,
-                )
-                .await
+                let mut client = loop {
+                    match connector.connect(&listeners, &security).await {
+                        Err(error) if is_port_closed(&error) && Instant::now() < port_deadline => {
+                            sleep(PORT_RETRY_DELAY).await;
+                        }
+                        result => break result?,
+                    }
+                };
+                BrokerFile::fetch_from_broker(&mut client, id).await
             };
             timeout(RESPONSE_TIMEOUT, exchange).await.context("it did not respond in time")?
         };
@@ -197,4 +210,8 @@ impl BrokerFileCache {
         attempts.insert(id, attempt.clone());
         Ok(attempt)
     }
+}
+
+fn is_port_closed(error: &anyhow::Error) -> bool {
+    error.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::ConnectionRefused)
 }

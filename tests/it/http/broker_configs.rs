@@ -61,7 +61,14 @@ async fn start_broker(node: &Node, id: i32, bodies: Vec<Vec<u8>>) -> Arc<AtomicU
 /// Responds with these bodies in turn, and then with the last one. Without any it never responds. Returns its port, and
 /// the number of its requests.
 pub(crate) async fn serve_bodies(bodies: Vec<Vec<u8>>) -> (u16, Arc<AtomicUsize>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    serve_bodies_at(TcpListener::bind("127.0.0.1:0").await.expect("a free port"), bodies)
+}
+
+/// Works like `serve_bodies`, on this listener.
+pub(crate) fn serve_bodies_at(
+    listener: TcpListener,
+    bodies: Vec<Vec<u8>>,
+) -> (u16, Arc<AtomicUsize>) {
     let port = listener.local_addr().expect("an address").port();
     let count = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&count);

@@ -3,11 +3,12 @@
 
 use bytes::BytesMut;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{MetadataRequest, TopicName};
+use kafka_protocol::messages::{EnvelopeRequest, MetadataRequest, TopicName};
 use kafka_protocol::protocol::Encodable;
 use yakt::ids::ApiKey;
 use yakt::settings::Settings;
 
+use super::envelopes::ALICE;
 use super::pipelining::sample_body;
 use super::server::{Client, Server, request_frame, state_with_partitions};
 
@@ -69,6 +70,22 @@ async fn write_and_small_read_pass_reads_of_every_size() {
             );
         }
     }
+}
+
+/// A broker sends its next Envelope, which may have a write, only after this one.
+#[tokio::test]
+async fn forwarded_read_passes_the_reads_of_clients() {
+    let inner_request = sample_frame(ApiKey::DescribeQuorum).split_off(4);
+    let envelope = EnvelopeRequest::default()
+        .with_request_data(inner_request.into())
+        .with_request_principal(Some(ALICE.into()))
+        .with_client_host_address([127, 0, 0, 1][..].into());
+    let mut body = BytesMut::new();
+    envelope.encode(&mut body, 0).unwrap();
+    let frame = request_frame(ApiKey::Envelope as i16, 0, 1, &body);
+    let count =
+        reads_before(&start_server(9).await, ApiKey::Metadata, &metadata_frame(None), &frame).await;
+    assert!(count < CLIENTS / 2, "{count}");
 }
 
 #[tokio::test]

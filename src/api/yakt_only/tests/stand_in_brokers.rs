@@ -14,7 +14,6 @@ use crate::rules::leader_eligibility::LeaderEligibility;
 use crate::rules::partition_change::Election;
 use crate::rules::test_cluster::raw_ids;
 use crate::settings::LOG_COMPARISON_KEY;
-use crate::settings::listeners::parse_protocols;
 
 /// Without directories, without ELR, and with both.
 const LEVELS: [i16; 3] = [METADATA_VERSION_MIN, gate::DIRECTORIES, METADATA_VERSION_MAX];
@@ -351,10 +350,8 @@ fn stand_in_that_the_caller_can_reach_is_named_as_the_controller() {
     cluster.0.caller.local_addr = Some("192.168.1.5:9093".parse().unwrap());
     assert_eq!(controller_id(&cluster), NODE.0, "localhost is another host for this client");
     cluster.0.caller.local_addr = None;
-    let protocols = parse_protocols("CONTROLLER:PLAINTEXT,OUTSIDE:SSL").unwrap();
-    cluster.0.settings.listener_security_protocol_map = Some(protocols);
     cluster.0.caller.listener = "OUTSIDE".to_owned();
-    assert_eq!(controller_id(&cluster), NODE.0, "the listener of the stand-in has no TLS");
+    assert_eq!(controller_id(&cluster), NODE.0, "the stand-in is at another listener");
 
     cluster.0.caller.listener = "CONTROLLER".to_owned();
     cluster.0.add_broker(7, None);
