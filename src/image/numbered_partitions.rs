@@ -1,7 +1,7 @@
 //! Partitions with the short numbers of their brokers and directories, for loops over very many of them.
 //!
-//! A [`PartitionView`] unpacks its lists at each call. A loop that needs one fact about each broker is several times
-//! faster if it keeps these facts in a table, and looks them up by the numbers in the rows.
+//! A [`PartitionView`](super::views::PartitionView) unpacks its lists at each call. A loop that needs one fact about
+//! each broker is several times faster if it keeps these facts in a table, and looks them up by the numbers in the rows.
 
 use crate::ids::{BrokerId, Epoch, PartitionIndex, Uuid};
 
