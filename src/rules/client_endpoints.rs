@@ -9,8 +9,9 @@
 //!
 //! Clients refresh their metadata from brokers, which list only brokers. Most clients close the connection to a node
 //! that is no longer listed, even with a request under way. So a controller lists only brokers as well, and names one
-//! of them as the controller: it forwards what only the controller decides. While no Kafka broker runs, a
-//! stand-in at a controller's address takes that place. Without one, the active controller lists itself: with its advertised listener, or else with the address that the client connected to.
+//! of them as the controller: it forwards what only the controller decides. While no Kafka broker runs, a stand-in at
+//! a controller's address takes that place. Without one, the active controller lists itself: with its advertised
+//! listener, or else with the address that the client connected to.
 //! Wildcard addresses are never returned.
 //!
 //! Any controller can answer for a sessionless broker that has a controller's address. Some clients

@@ -49,7 +49,7 @@ pub(crate) trait BrokerSettingsSource: Send + Sync {
 pub(super) struct MissingTopics(Vec<CreatableTopic>);
 
 impl MissingTopics {
-    /// `None` if this read would create nothing, whoever sent it.
+    /// `None` if this read would create no topic, regardless of the client's permissions.
     pub(super) fn find(request: &dyn AnyReadRequest, view: &ReadContext<'_>) -> Option<Self> {
         let topics = request.topics_to_create(view);
         // The brokers' settings also decide which error a caller without the permission gets.
