@@ -63,9 +63,12 @@ struct SnapshotStoreInner {
     log: Mutex<Option<RaftLog>>,
     publisher: Mutex<Option<Publisher>>,
     history_floor: AtomicU64,
-    /// Held while the history floor is chosen and raised, and while base snapshots are thinned out. Log
+    /// Held while the history floor is chosen and raised, and while snapshots are deleted. Log
     /// retention, an installation and a new snapshot may run at the same time.
     floor_lock: tokio::sync::Mutex<()>,
+    /// Held while a snapshot is written or installed, and taken before `floor_lock`. A new snapshot may reuse a
+    /// checkpoint that an installation would delete.
+    write_lock: tokio::sync::Mutex<()>,
     /// Size of the batches that were applied since the last snapshot.
     bytes_since_snapshot: AtomicU64,
     /// When the last snapshot was begun.
@@ -107,6 +110,7 @@ impl SnapshotStore {
             publisher: Mutex::default(),
             history_floor: AtomicU64::new(0),
             floor_lock: tokio::sync::Mutex::default(),
+            write_lock: tokio::sync::Mutex::default(),
             bytes_since_snapshot: AtomicU64::new(0),
             fault_handler,
         })))
@@ -190,10 +194,16 @@ impl SnapshotStore {
         Some(index.floor_for_reader(base.next_index(), base.summary.id.end_offset))
     }
 
-    /// Deletes base snapshots that are no longer needed since the history floor was raised. Blocks.
-    pub(crate) fn delete_old_bases(&self) {
+    /// Deletes base snapshots that are no longer needed since the history floor was raised.
+    pub(crate) async fn delete_old_bases(&self) -> Result<()> {
+        let _guard = self.0.floor_lock.lock().await;
         let obsolete = lock(&self.0.retained_snapshots).remove_bases_below(self.history_floor());
-        self.delete_snapshots(&obsolete);
+        if obsolete.is_empty() {
+            return Ok(());
+        }
+        let snapshots = self.clone();
+        let deletion = spawn_blocking(move || snapshots.delete_snapshots(&obsolete));
+        deletion.await.context("the task that deletes snapshots panicked")
     }
 
     /// Disk space of the snapshots that are kept for the past alone.
@@ -311,6 +321,7 @@ impl SnapshotStore {
         meta: &SnapshotMeta,
         files: SnapshotFiles,
     ) -> Result<AppliedState> {
+        let _write_guard = self.0.write_lock.lock().await;
         let last_id = meta.last_log_id;
         let newest_id = lock(&self.0.retained_snapshots)
             .newest_snapshots
@@ -320,6 +331,7 @@ impl SnapshotStore {
         if !is_local {
             self.raise_history_floor(last_id.map_or(0, |last_id| last_id.index + 1)).await?;
         }
+        let _floor_guard = self.0.floor_lock.lock().await;
         let snapshots = self.clone();
         let work = spawn_blocking(move || snapshots.load_snapshot(last_id, &files, is_local));
         work.await.context("the task that installs a snapshot panicked")?
@@ -415,6 +427,7 @@ impl SnapshotStore {
     /// Writes a snapshot of this state, unless there is a newer one by then, and deletes damaged ones. Returns the newest.
     async fn build_snapshot(self, state: AppliedState) -> Result<RaftSnapshot> {
         const PANICKED: &str = "the task that takes a snapshot panicked";
+        let _write_guard = self.0.write_lock.lock().await;
         let snapshots = self.clone();
         let write = move || anyhow::Ok((snapshots.write_snapshot(&state)?, state));
         let (new_snapshot, state) = spawn_blocking(write).await.context(PANICKED)??;
@@ -483,7 +496,11 @@ impl SnapshotStore {
     /// Deletes snapshots that are neither kept nor published.
     fn delete_snapshots(&self, obsolete: &[SnapshotFilePair]) {
         let retained_snapshots: Vec<_> = lock(&self.0.retained_snapshots).iter().cloned().collect();
-        obsolete.iter().for_each(|pair| pair.delete(&self.0.directory, &retained_snapshots));
+        if let Err(error) =
+            file_pair::delete_pairs(&self.0.directory, obsolete, &retained_snapshots)
+        {
+            tracing::warn!(error = format!("{error:#}"), "could not delete an old snapshot");
+        }
     }
 }
 

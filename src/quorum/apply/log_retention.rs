@@ -207,12 +207,8 @@ impl LogRetention {
     async fn drop_entries(&self, floor: u64) -> Result<()> {
         self.history.remove_index_below(floor);
         let entries = self.log_keyspace.clone();
-        let snapshots = self.snapshots.clone();
-        let drop_entries = move || {
-            snapshots.delete_old_bases();
-            drop_tables_below(&entries, floor)
-        };
-        spawn_blocking(drop_entries).await??;
+        self.snapshots.delete_old_bases().await?;
+        spawn_blocking(move || drop_tables_below(&entries, floor)).await??;
         // fjall deletes the files of dropped tables at the first flush after a later write.
         self.snapshots.rewrite_history_floor().await?;
         flush_keyspace(&self.meta_keyspace).await

@@ -2,9 +2,11 @@
 //!
 //! Two renames are not atomic. So the checkpoint is synced and renamed first, and the rename of the Raft
 //! state file commits the pair. A checkpoint without one is deleted at start (`startup_check.rs`). Two
-//! snapshots without records in between share a checkpoint.
+//! snapshots without records in between share a checkpoint. A deletion has the opposite order.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -137,17 +139,38 @@ impl SnapshotFilePair {
             None => Self::open(directory, raft_state.summary),
         }
     }
+}
 
-    /// Deletes its files, except those that one of the `other_pairs` shares.
-    pub(super) fn delete(&self, directory: &Path, other_pairs: &[Self]) {
-        if !other_pairs.iter().any(|other_pair| other_pair.summary.last_id == self.summary.last_id)
+/// Deletes the files of the `obsolete` pairs, except those that a `kept` pair shares. Blocks.
+///
+/// A Raft state file without its checkpoint counts as damage at the next start. So the checkpoints are deleted only when
+/// the deletion of all Raft state files is durable. After an error, the next start deletes what is left.
+pub(super) fn delete_pairs(
+    directory: &Path,
+    obsolete: &[SnapshotFilePair],
+    kept: &[SnapshotFilePair],
+) -> Result<()> {
+    let state_file_names = |pairs: &[SnapshotFilePair]| -> BTreeSet<String> {
+        pairs.iter().map(|pair| pair.summary.raft_state_file_name()).collect()
+    };
+    for name in state_file_names(obsolete).difference(&state_file_names(kept)) {
+        let path = directory.join(name);
+        if let Err(error) = fs::remove_file(&path)
+            && error.kind() != io::ErrorKind::NotFound
         {
-            fs::remove_file(directory.join(self.summary.raft_state_file_name())).ok();
-        }
-        if !other_pairs.iter().any(|other_pair| other_pair.summary.id == self.summary.id) {
-            self.checkpoint.retire();
+            return Err(error).with_context(|| format!("cannot delete {}", path.display()));
         }
     }
+    let is_shared = |id: SnapshotId| kept.iter().any(|pair| pair.summary.id == id);
+    let mut checkpoints: Vec<_> =
+        obsolete.iter().filter(|pair| !is_shared(pair.summary.id)).collect();
+    checkpoints.sort_by_key(|pair| pair.summary.id);
+    checkpoints.dedup_by_key(|pair| pair.summary.id);
+    if !checkpoints.is_empty() {
+        sync_directory(directory)?;
+    }
+    checkpoints.iter().for_each(|pair| pair.checkpoint.retire());
+    Ok(())
 }
 
 /// The state in these files, whose Raft state was already read. Blocks.
@@ -169,6 +192,8 @@ pub(super) fn load_state(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::quorum::openraft_types::log_id;
+    use crate::quorum::snapshot::startup_check::scan_snapshots;
 
     #[test]
     fn snapshot_size_includes_both_files() {
@@ -179,5 +204,46 @@ mod tests {
         let sizes = files.map(|file| file.unwrap().metadata().unwrap().len());
         let reopened_pair = SnapshotFilePair::open(directory, pair.summary.clone()).unwrap();
         assert_eq!([pair.size_bytes(), reopened_pair.size_bytes()], [sizes.sum::<u64>(); 2]);
+    }
+
+    /// Snapshots of the empty image after these entries. They share their checkpoint.
+    fn write_pairs(directory: &Path, indexes: &[Option<u64>]) -> Vec<SnapshotFilePair> {
+        let mut pairs = Vec::new();
+        for index in indexes {
+            let last_applied_id = index.map(|index| log_id(1, index));
+            let state = AppliedState { last_applied_id, ..AppliedState::default() };
+            pairs.push(SnapshotFilePair::write(directory, &state, &pairs).unwrap());
+        }
+        pairs
+    }
+
+    #[test]
+    fn shared_checkpoint_is_deleted_after_all_its_raft_state_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let directory = directory.path();
+        let pairs = write_pairs(directory, &[Some(0), Some(1)]);
+        // A directory in the place of the second file interrupts the deletion there.
+        let second_file = directory.join(pairs[1].summary.raft_state_file_name());
+        let bytes = fs::read(&second_file).unwrap();
+        fs::remove_file(&second_file).unwrap();
+        fs::create_dir(&second_file).unwrap();
+        assert!(delete_pairs(directory, &pairs, &[]).is_err());
+        fs::remove_dir(&second_file).unwrap();
+        fs::write(&second_file, bytes).unwrap();
+        let scan = scan_snapshots(directory).unwrap();
+        assert_eq!((scan.valid_snapshots.len(), scan.damage_messages), (1, Vec::new()));
+
+        delete_pairs(directory, &pairs, &[]).unwrap();
+        assert_eq!(fs::read_dir(directory).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn snapshot_before_the_first_entry_shares_both_files_with_the_next_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let directory = directory.path();
+        let pairs = write_pairs(directory, &[None, Some(0)]);
+        delete_pairs(directory, &pairs[..1], &pairs[1..]).unwrap();
+        let scan = scan_snapshots(directory).unwrap();
+        assert_eq!((scan.valid_snapshots.len(), scan.damage_messages), (1, Vec::new()));
     }
 }
