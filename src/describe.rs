@@ -17,10 +17,11 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::ids::{ConfigResource, Offset, TopicId, Voter};
-use crate::records::Record;
 use crate::records::control::ControlRecord;
+use crate::records::current::MetadataRecord;
 use crate::rules::stored_features::is_relocation;
 
+pub use crate::released::record_functions::{describe_changes, describe_records};
 use change_group::ChangeGroup;
 pub use change_group::many;
 pub use previous_state::PreviousState;
@@ -157,29 +158,12 @@ fn moved_voters_text(old_voters: &[Voter], voters: &[Voter]) -> Option<String> {
 
 /// Describes these records, in the order in which the changes begin. A broker whose epoch is older than
 /// `since_offset` was registered before.
-pub fn describe_records(
-    since_offset: Offset,
-    records: &[Record],
-    names: &ResourceNames,
-) -> Vec<ChangeDescription> {
-    describe_changes(since_offset, records, names, None)
-}
-
-/// Works like `describe_records`, but with the old values, if the state before the records is known. It must get all records of its batch, in order.
-pub fn describe_changes(
-    since_offset: Offset,
-    records: &[Record],
-    names: &ResourceNames,
-    previous_state: Option<&mut PreviousState<'_>>,
-) -> Vec<ChangeDescription> {
-    describe_changes_by(ChangeAuthor::Other, since_offset, records, names, previous_state)
-}
-
-/// Works like `describe_changes`, but for records whose author is known.
+///
+/// The descriptions have the old values if `previous_state` is known. It must get all records of its batch, in order.
 pub(crate) fn describe_changes_by(
     author: ChangeAuthor,
     since_offset: Offset,
-    records: &[Record],
+    records: &[MetadataRecord],
     names: &ResourceNames,
     previous_state: Option<&mut PreviousState<'_>>,
 ) -> Vec<ChangeDescription> {

@@ -36,7 +36,7 @@ use meta_properties::MetaProperties;
 use nearby::NearbyLog;
 
 #[doc(hidden)]
-pub use crate::old_paths::format::files_and_locks;
+pub use crate::released::paths::format::files_and_locks;
 
 /// The voters of a new quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

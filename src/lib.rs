@@ -103,9 +103,9 @@ pub mod cli;
 mod embedded;
 pub use embedded::{Node, NodeBuilder};
 
-mod old_paths;
+mod released;
 #[doc(hidden)]
-pub use old_paths::{backup, replica_dirs, takeover};
+pub use released::paths::{backup, replica_dirs, takeover};
 
 // Two simulations use items that are not public. That of what brokers store shares a file with the integration tests.
 #[cfg(test)]

@@ -63,7 +63,7 @@ use quorum_adapters::{PeerApi, QuorumApi};
 pub use systemd::ServiceManager;
 
 #[doc(hidden)]
-pub use crate::old_paths::node::*;
+pub use crate::released::paths::node::*;
 
 /// A running node, for the banner.
 #[derive(Clone, Copy, Debug)]

@@ -8,9 +8,9 @@ use crate::controller::{BackgroundTask, RecordOrigin};
 use crate::features;
 use crate::ids::{BrokerId, Epoch, Millis};
 use crate::image::Image;
-use crate::records::Record;
 use crate::records::batch::{Batch, BatchBuilder};
 use crate::records::control::ControlRecord;
+use crate::records::current::MetadataRecord;
 
 /// A batch of at least this size takes no further decision.
 const BYTES_MAX: usize = 64 * 1024;
@@ -69,7 +69,7 @@ impl BatchAccumulator {
     /// Adds all records of one decision, or none, and applies them to `ahead`.
     pub(super) fn add(
         &mut self,
-        records: &[Record],
+        records: &[MetadataRecord],
         sessionless_brokers: &[BrokerId],
         origin: &RecordOrigin,
         ahead: &mut Image,
@@ -77,17 +77,17 @@ impl BatchAccumulator {
         let mark = self.builder.mark();
         let version = metadata_version(ahead, records);
         for record in records {
-            if let Err(error) = self.builder.push(record, version) {
+            if let Err(error) = self.builder.push_record(record, version) {
                 self.builder.undo(mark);
                 return Err(Rejected::Unencodable(error.to_string()));
             }
         }
-        let records_read = self.builder.read_since(mark);
+        let records_read = self.builder.decode_since(mark);
         let epoch = self.builder.epoch();
         let time = self.builder.time();
         let offset = ahead.end_offset();
         let features_before = ahead.features().epoch();
-        let result = ahead.apply_read(offset, epoch, time, records_read, sessionless_brokers);
+        let result = ahead.apply_decoded(offset, epoch, time, records_read, sessionless_brokers);
         result.map_err(|error| Rejected::BatchAborted(error.to_string()))?;
         // Sessionless brokers and the epoch of the features take the last offset of the batch, so these
         // records must be the last ones.
@@ -131,10 +131,10 @@ pub(super) fn encode_control_batch(
 
 /// The metadata.version for encoding the records: the finalized one, or, in an empty log, the one that these
 /// records set.
-fn metadata_version(image: &Image, records: &[Record]) -> i16 {
+fn metadata_version(image: &Image, records: &[MetadataRecord]) -> i16 {
     let initial_version = || {
         records.iter().find_map(|record| match record {
-            Record::FeatureLevel(level) if level.name == features::METADATA_VERSION => {
+            MetadataRecord::FeatureLevel(level) if level.name == features::METADATA_VERSION => {
                 Some(level.feature_level)
             }
             _ => None,
@@ -151,9 +151,9 @@ fn metadata_version(image: &Image, records: &[Record]) -> i16 {
 mod tests {
     use super::*;
     use crate::ids::Uuid;
-    use crate::records::TopicRecord;
+    use crate::records::current::TopicRecord;
 
-    fn topic_records(name: &str, id: u128) -> Vec<Record> {
+    fn topic_records(name: &str, id: u128) -> Vec<MetadataRecord> {
         let topic_id = Uuid::from_u128(id);
         let name = name.to_owned();
         vec![TopicRecord { name, topic_id }.into()]

@@ -8,8 +8,8 @@ use crate::controller::{BackgroundTask, ChangeSource, Proposal, ProposalOutcome,
 use crate::describe::{PreviousState, ResourceNames, describe_changes_by, many};
 use crate::ids::{ApiKey, BrokerId, Epoch, Millis, Offset};
 use crate::image::Image;
-use crate::records::Record;
 use crate::records::batch::Batch;
+use crate::records::current::MetadataRecord;
 use crate::rules::derive_scram_keys::ScramHash;
 use crate::settings::sasl::Mechanism;
 use crate::settings::{ANONYMOUS, Settings};
@@ -57,27 +57,27 @@ pub(super) fn log_became_follower(epoch: Epoch, leader: Option<BrokerId>) {
 }
 
 /// Logs state changes of brokers, and unregistered controllers.
-pub(super) fn log_broker_changes(records: &[Record], source: ChangeSource) {
+pub(super) fn log_broker_changes(records: &[MetadataRecord], source: ChangeSource) {
     for record in records {
         match record {
-            Record::RegisterBroker(record) => {
+            MetadataRecord::RegisterBroker(record) => {
                 tracing::info!(
                     epoch = record.broker_epoch,
                     "broker {} is registered",
                     record.broker_id.0
                 );
             }
-            Record::UnregisterBroker(record) => {
+            MetadataRecord::UnregisterBroker(record) => {
                 tracing::info!(
                     epoch = record.broker_epoch,
                     "broker {} is unregistered",
                     record.broker_id.0
                 );
             }
-            Record::UnregisterController(record) => {
+            MetadataRecord::UnregisterController(record) => {
                 tracing::info!("controller {} is unregistered", record.controller_id.0);
             }
-            Record::BrokerRegistrationChange(record) => {
+            MetadataRecord::BrokerRegistrationChange(record) => {
                 let broker = record.broker_id.0;
                 let epoch = record.broker_epoch;
                 match record.fenced {
@@ -106,7 +106,7 @@ fn fence_reason(source: ChangeSource) -> &'static str {
 }
 
 /// Warns of a user whose password is changed or removed while controllers still have the old one in their configuration.
-pub(super) fn warn_outdated_passwords(records: &[Record], settings: &Settings) {
+pub(super) fn warn_outdated_passwords(records: &[MetadataRecord], settings: &Settings) {
     for key in records.iter().filter_map(|record| outdated_password_key(record, settings)) {
         tracing::warn!(
             "the committed password of the user in {key} changes. Controllers still log in to each other with the one in that key, \
@@ -116,10 +116,12 @@ pub(super) fn warn_outdated_passwords(records: &[Record], settings: &Settings) {
 }
 
 /// The key that has another password of this user than the record.
-fn outdated_password_key(record: &Record, settings: &Settings) -> Option<String> {
+fn outdated_password_key(record: &MetadataRecord, settings: &Settings) -> Option<String> {
     let (name, mechanism, credential) = match record {
-        Record::UserScramCredential(record) => (&record.name, record.mechanism, Some(record)),
-        Record::RemoveUserScramCredential(record) => (&record.name, record.mechanism, None),
+        MetadataRecord::UserScramCredential(record) => {
+            (&record.name, record.mechanism, Some(record))
+        }
+        MetadataRecord::RemoveUserScramCredential(record) => (&record.name, record.mechanism, None),
         _ => return None,
     };
     let hash = ScramHash::from_code(mechanism)?;
@@ -240,7 +242,7 @@ impl BatchLogLine {
     /// One line for each origin, with its changes in the words of `yakt tail`.
     fn lines_with_changes(&self) -> Option<Vec<String>> {
         let (batch, image_before) = self.batch_and_image.as_ref()?;
-        let records = batch.decode().ok()?;
+        let records = batch.decode_records().ok()?;
         let names = ResourceNames::new(image_before.clone());
         let mut previous_state = PreviousState::new(image_before);
         let mut lines = Vec::new();

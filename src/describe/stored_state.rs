@@ -242,7 +242,8 @@ mod tests {
     fn write(cluster: &mut TestCluster, author: ChangeAuthor, records: Vec<Record>) -> String {
         let image = cluster.image.clone();
         let (names, mut state) = (ResourceNames::new(image.clone()), PreviousState::new(&image));
-        let changes = describe_changes_by(author, 0, &records, &names, Some(&mut state));
+        let logged: Vec<_> = records.iter().map(|record| record.to_current()).collect();
+        let changes = describe_changes_by(author, 0, &logged, &names, Some(&mut state));
         cluster.write_records(records);
         let text = |change: &ChangeDescription| match is_bookkeeping(change, author) {
             true => format!("[{}]", change.text),

@@ -3,7 +3,8 @@ use crate::ids::{BrokerId, ConfigKind, Stamp, Uuid};
 use crate::image::Image;
 use crate::records::{
     BrokerEndpoint, BrokerRegistrationChangeRecord, ConfigRecord, NoOpRecord,
-    PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord, TopicRecord,
+    PartitionChangeRecord, PartitionRecord, Record, RegisterBrokerRecord, RemoveTopicRecord,
+    TopicRecord,
 };
 use crate::rules::test_cluster::{TestCluster, topic_id};
 

@@ -78,7 +78,10 @@ fn read_checkpoint(path: &Path) -> anyhow::Result<Option<(Vec<Record>, Vec<Voter
     let mut voters = Vec::new();
     let exists = read_checkpoint_batches(path, |batch| {
         if !batch.is_control() {
-            records.extend(batch.decode()?);
+            // They become the first decision of the cluster, and decisions have the released type.
+            for record in batch.decode_records()? {
+                records.push(Record::from_current(record)?);
+            }
             return Ok(());
         }
         for record in batch.decode_control()? {

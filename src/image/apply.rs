@@ -4,9 +4,10 @@ use std::borrow::Borrow;
 use std::sync::Arc;
 
 use crate::ids::{BrokerId, Epoch, Millis, Offset, Stamp, TopicId, Uuid};
+use crate::records::DecodeError;
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
-use crate::records::{DecodeError, ProducerIdsRecord, Record};
+use crate::records::current::{MetadataRecord, ProducerIdsRecord};
 
 use super::changes_since::DeletedObject;
 use super::cluster::BrokerRegistration;
@@ -29,35 +30,29 @@ impl Image {
         if batch.is_control() {
             return self.apply_control(base, epoch, time, &batch.decode_control()?);
         }
-        self.apply_read(base, epoch, time, batch.raw_records().decoded(), sessionless_brokers)
-    }
-
-    /// [`apply_batch`](Self::apply_batch) for decoded records.
-    pub fn apply_records(
-        &mut self,
-        base_offset: Offset,
-        epoch: Epoch,
-        time: Millis,
-        records: &[Record],
-        sessionless_brokers: &[BrokerId],
-    ) -> Result<(), ApplyError> {
-        self.apply_read(base_offset, epoch, time, records.iter().map(Ok), sessionless_brokers)
+        self.apply_decoded(
+            base,
+            epoch,
+            time,
+            batch.raw_records().decode_each(),
+            sessionless_brokers,
+        )
     }
 
     /// [`apply_batch`](Self::apply_batch) for records that are decoded one by one.
-    pub fn apply_read(
+    pub(crate) fn apply_decoded(
         &mut self,
         base_offset: Offset,
         epoch: Epoch,
         time: Millis,
-        records: impl IntoIterator<Item = Result<impl Borrow<Record>, DecodeError>>,
+        records: impl IntoIterator<Item = Result<impl Borrow<MetadataRecord>, DecodeError>>,
         sessionless_brokers: &[BrokerId],
     ) -> Result<(), ApplyError> {
         self.check_next_offset(base_offset)?;
         self.follow_time_correction(time);
         let features_before = self.features.epoch();
         for (offset, record) in (base_offset..).zip(records) {
-            self.apply(record?.borrow(), Stamp { offset, time })?;
+            self.apply_record(record?.borrow(), Stamp { offset, time })?;
         }
         let stamp = Stamp { offset: self.end_offset - 1, time };
         for id in sessionless_brokers {
@@ -98,10 +93,14 @@ impl Image {
     }
 
     /// Applies one record. After an error the image is inconsistent and must be dropped.
-    pub fn apply(&mut self, record: &Record, stamp: Stamp) -> Result<(), ApplyError> {
+    pub(crate) fn apply_record(
+        &mut self,
+        record: &MetadataRecord,
+        stamp: Stamp,
+    ) -> Result<(), ApplyError> {
         self.advance_end_offset(stamp);
         // In a log, producer ids without a broker end the records of a recovery (`rules/epoch_jump.rs`).
-        if matches!(record, Record::ProducerIds(record) if record.broker_id.0 < 0) {
+        if matches!(record, MetadataRecord::ProducerIds(record) if record.broker_id.0 < 0) {
             self.timeline_breaks.on_recovery(stamp);
         }
         self.apply_change(record, stamp)
@@ -110,9 +109,13 @@ impl Image {
     /// Applies one record. Whatever is an error in Kafka's controller is one here; Kafka's metadata loader
     /// ignores some of them.
     #[deny(clippy::wildcard_enum_match_arm, reason = "a new record must say what it does")]
-    pub(super) fn apply_change(&mut self, record: &Record, stamp: Stamp) -> Result<(), ApplyError> {
+    pub(super) fn apply_change(
+        &mut self,
+        record: &MetadataRecord,
+        stamp: Stamp,
+    ) -> Result<(), ApplyError> {
         match record {
-            Record::RegisterBroker(registration) => {
+            MetadataRecord::RegisterBroker(registration) => {
                 let previous_registration = self.cluster.register_broker(registration, stamp)?;
                 let current_registration =
                     self.cluster.brokers.get(&registration.broker_id).cloned();
@@ -121,64 +124,64 @@ impl Image {
                         .on_broker_registered(current_registration, previous_registration.as_ref())
                 });
             }
-            Record::UnregisterBroker(record) => {
+            MetadataRecord::UnregisterBroker(record) => {
                 let broker = self.cluster.unregister_broker(record)?;
                 self.extra_state.on_incarnation_closed(&broker, stamp);
                 let (id, epoch, incarnation_id) = (broker.id, broker.epoch, broker.incarnation_id);
                 self.tombstones.push(stamp, DeletedObject::Broker { id, epoch, incarnation_id });
             }
-            Record::FenceBroker(record) => {
+            MetadataRecord::FenceBroker(record) => {
                 self.cluster.set_fenced(record.id, record.epoch, true, stamp)?;
                 self.on_broker_changed(record.id);
             }
-            Record::UnfenceBroker(record) => {
+            MetadataRecord::UnfenceBroker(record) => {
                 self.cluster.set_fenced(record.id, record.epoch, false, stamp)?;
                 self.on_broker_changed(record.id);
             }
-            Record::BrokerRegistrationChange(record) => {
+            MetadataRecord::BrokerRegistrationChange(record) => {
                 self.cluster.change_registration(record, stamp)?;
                 self.on_broker_changed(record.broker_id);
             }
-            Record::RegisterController(record) => {
+            MetadataRecord::RegisterController(record) => {
                 self.cluster.register_controller(record, stamp)?
             }
-            Record::UnregisterController(record) => {
+            MetadataRecord::UnregisterController(record) => {
                 self.cluster.unregister_controller(record)?;
                 self.tombstones.push(stamp, DeletedObject::Controller(record.controller_id));
             }
-            Record::Topic(record) => self.topics.create(record, stamp.offset)?,
-            Record::Partition(record) => self.topics.set_partition(record, stamp.offset)?,
-            Record::PartitionChange(record) => {
+            MetadataRecord::Topic(record) => self.topics.create(record, stamp.offset)?,
+            MetadataRecord::Partition(record) => self.topics.set_partition(record, stamp.offset)?,
+            MetadataRecord::PartitionChange(record) => {
                 self.topics.change_partition(record, stamp.offset)?
             }
-            Record::RemoveTopic(record) => {
+            MetadataRecord::RemoveTopic(record) => {
                 let removed_topic = self.topics.remove(record)?;
                 self.record_topic_removal(record.topic_id, removed_topic, stamp);
             }
-            Record::ClearElr(record) => self.topics.clear_elr(record, stamp.offset)?,
-            Record::Config(record) => {
+            MetadataRecord::ClearElr(record) => self.topics.clear_elr(record, stamp.offset)?,
+            MetadataRecord::Config(record) => {
                 let removed_resource = self.configs.apply(record, stamp);
                 self.add_tombstone(stamp, removed_resource.map(DeletedObject::Config));
             }
-            Record::ClientQuota(record) => {
+            MetadataRecord::ClientQuota(record) => {
                 let removed_entity = stamped_map::apply_quota(&mut self.quotas, record, stamp);
                 self.add_tombstone(stamp, removed_entity.map(DeletedObject::Quota));
             }
-            Record::ProducerIds(record) => self.apply_producer_ids(record, stamp)?,
-            Record::AccessControlEntry(record) => self.acls.put(record.clone(), stamp),
-            Record::RemoveAccessControlEntry(record) => {
+            MetadataRecord::ProducerIds(record) => self.apply_producer_ids(record, stamp)?,
+            MetadataRecord::AccessControlEntry(record) => self.acls.put(record.clone(), stamp),
+            MetadataRecord::RemoveAccessControlEntry(record) => {
                 let removed_acl =
                     self.acls.remove(record.id).ok_or(ApplyError::UnknownAcl(record.id))?;
                 self.tombstones.push(stamp, DeletedObject::Acl(removed_acl.value.clone()));
             }
-            Record::UserScramCredential(record) => {
+            MetadataRecord::UserScramCredential(record) => {
                 self.scram_credentials.put(
                     (record.mechanism, record.name.clone()),
                     record.clone(),
                     stamp,
                 );
             }
-            Record::RemoveUserScramCredential(record) => {
+            MetadataRecord::RemoveUserScramCredential(record) => {
                 let removed_credential =
                     self.scram_credentials.remove(&(record.mechanism, record.name.clone()));
                 let unknown_credential_error =
@@ -187,10 +190,10 @@ impl Image {
                 self.tombstones
                     .push(stamp, DeletedObject::credential(removed_credential.value.clone()));
             }
-            Record::DelegationToken(record) => {
+            MetadataRecord::DelegationToken(record) => {
                 self.delegation_tokens.put(record.token_id.clone(), record.clone(), stamp)
             }
-            Record::RemoveDelegationToken(record) => {
+            MetadataRecord::RemoveDelegationToken(record) => {
                 let removed_token = self.delegation_tokens.remove(&record.token_id);
                 self.add_tombstone(
                     stamp,
@@ -198,7 +201,7 @@ impl Image {
                         .map(|removed_token| DeletedObject::Token(removed_token.value.clone())),
                 );
             }
-            Record::FeatureLevel(record) => {
+            MetadataRecord::FeatureLevel(record) => {
                 let was_finalized = self.features.get(&record.name).is_some();
                 self.features.set_level(record, stamp)?;
                 let is_removed = was_finalized && record.feature_level == 0;
@@ -207,13 +210,15 @@ impl Image {
                     is_removed.then(|| DeletedObject::Feature(record.name.clone())),
                 );
             }
-            Record::NoOp(_) | Record::ZkMigrationState(_) => {}
-            Record::BeginTransaction(record) => self.begin_transaction(record.name.clone())?,
-            Record::EndTransaction(_) => {
+            MetadataRecord::NoOp(_) | MetadataRecord::ZkMigrationState(_) => {}
+            MetadataRecord::BeginTransaction(record) => {
+                self.begin_transaction(record.name.clone())?
+            }
+            MetadataRecord::EndTransaction(_) => {
                 let transaction = self.transaction.take();
                 transaction.ok_or(ApplyError::TransactionOrder("EndTransactionRecord"))?;
             }
-            Record::AbortTransaction(_) => self.abort_transaction()?,
+            MetadataRecord::AbortTransaction(_) => self.abort_transaction()?,
         }
         Ok(())
     }

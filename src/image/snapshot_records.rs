@@ -8,9 +8,9 @@ use bytes::Bytes;
 use crate::ids::{BrokerId, ConfigResource, Epoch, Offset, Stamp};
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
-use crate::records::{
+use crate::records::current::{
     AccessControlEntryRecord, ClientQuotaRecord, ConfigRecord, DelegationTokenRecord,
-    FeatureLevelRecord, PartitionRecord, ProducerIdsRecord, Record, RegisterBrokerRecord,
+    FeatureLevelRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord, RegisterBrokerRecord,
     TopicRecord, UserScramCredentialRecord,
 };
 
@@ -44,7 +44,7 @@ impl Image {
     /// The records of a snapshot between header and footer, always in the same order (`MetadataImage.write`,
     /// 4.3.1, whose order within a group is random). Written at the image's own metadata.version, no record
     /// has a field that its version lacks.
-    pub fn records(&self) -> impl Iterator<Item = Record> + '_ {
+    pub(crate) fn snapshot_records(&self) -> impl Iterator<Item = MetadataRecord> + '_ {
         let metadata_version = self.features.metadata_version().unwrap_or_default();
         self.snapshot_items().map(move |item| item.build_record(metadata_version))
     }
@@ -84,7 +84,7 @@ impl Image {
 }
 
 impl SnapshotItem<'_> {
-    fn build_record(&self, metadata_version: i16) -> Record {
+    fn build_record(&self, metadata_version: i16) -> MetadataRecord {
         match *self {
             Self::Feature(name, feature_level, _) => {
                 FeatureLevelRecord { name: name.to_owned(), feature_level }.into()
@@ -201,12 +201,12 @@ impl SnapshotLoader {
         for record in batch.decode_control()? {
             self.control(&record);
         }
-        batch.decode()?.iter().try_for_each(|record| self.record(record))
+        batch.decode_records()?.iter().try_for_each(|record| self.load_record(record))
     }
 
     /// Applies the next record of the snapshot.
-    pub fn record(&mut self, record: &Record) -> Result<(), ApplyError> {
-        use Record::{AbortTransaction, BeginTransaction, EndTransaction};
+    pub(crate) fn load_record(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
+        use MetadataRecord::{AbortTransaction, BeginTransaction, EndTransaction};
         if matches!(record, BeginTransaction(_) | EndTransaction(_) | AbortTransaction(_)) {
             return Err(ApplyError::NotInSnapshots(record.name()));
         }
@@ -216,7 +216,7 @@ impl SnapshotLoader {
         let stamp = stamps.next_stamp(record)?;
         match record {
             // The extra state was read from the file.
-            Record::RegisterBroker(registration) => {
+            MetadataRecord::RegisterBroker(registration) => {
                 self.image.cluster.register_broker(registration, stamp)?;
                 let registration_offset = stamps.read_registration_offset()?;
                 self.image
@@ -253,7 +253,7 @@ impl PartialEq for Image {
         self.features.kraft_version() == other.features.kraft_version()
             && self.features.voters() == other.features.voters()
             && self.open_transaction() == other.open_transaction()
-            && self.records().eq(other.records())
+            && self.snapshot_records().eq(other.snapshot_records())
             && self.side_bytes() == other.side_bytes()
     }
 }

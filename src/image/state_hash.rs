@@ -9,7 +9,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::Image;
 use crate::features::METADATA_VERSION_MIN;
-use crate::records::{EncodeError, Record};
+use crate::records::EncodeError;
+use crate::records::current::MetadataRecord;
 
 /// Only hashes of the same version are compared. Raise it when the same log leads to another hash: after a change of this file, of
 /// the records of a snapshot, of their encoding, or of what a record does to the image.
@@ -20,7 +21,7 @@ impl Image {
     pub(crate) fn state_hash(&self) -> Result<u64, EncodeError> {
         let metadata_version = self.features.metadata_version().unwrap_or(METADATA_VERSION_MIN);
         let mut bytes = BytesMut::new();
-        self.records().try_fold(0u64, |sum, mut record| {
+        self.snapshot_records().try_fold(0u64, |sum, mut record| {
             sort_unordered_lists(&mut record);
             bytes.clear();
             record.encode(metadata_version, &mut bytes)?;
@@ -30,14 +31,14 @@ impl Image {
 }
 
 /// Sorts the lists that are maps or sets in Kafka, whose snapshots have them in any order.
-fn sort_unordered_lists(record: &mut Record) {
+fn sort_unordered_lists(record: &mut MetadataRecord) {
     match record {
-        Record::RegisterBroker(broker) => {
+        MetadataRecord::RegisterBroker(broker) => {
             broker.end_points.sort_by(|a, b| a.name.cmp(&b.name));
             broker.features.sort_by(|a, b| a.name.cmp(&b.name));
             broker.cordoned_log_dirs.iter_mut().for_each(|directories| directories.sort());
         }
-        Record::RegisterController(controller) => {
+        MetadataRecord::RegisterController(controller) => {
             controller.end_points.sort_by(|a, b| a.name.cmp(&b.name));
             controller.features.sort_by(|a, b| a.name.cmp(&b.name));
         }
@@ -53,7 +54,7 @@ mod tests {
         metadata_version_record, partition_record, registration_record, reload_image, topic_id,
     };
     use crate::records::{
-        BrokerFeature, ConfigRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+        BrokerFeature, ConfigRecord, PartitionRecord, Record, RegisterBrokerRecord, TopicRecord,
     };
 
     fn broker(features: [&str; 2]) -> Record {

@@ -22,6 +22,9 @@ const ARRAY_LENGTH_MAX: usize = 1_000_000;
 pub struct DecodeError(String);
 
 impl DecodeError {
+    pub(crate) fn unknown_record(key: i64) -> Self {
+        Self(format!("no metadata record has the number {key}"))
+    }
     pub(super) fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }

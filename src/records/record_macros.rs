@@ -3,7 +3,7 @@
 //! # How to read the table
 //!
 //! ```text
-//! 3 Partition PartitionRecord 0..=2 {          number, variant of Record, struct, versions
+//! 3 Partition pub PartitionRecord 0..=2 {      number, variant of MetadataRecord, struct, versions
 //!     0+         partition_id: i32 = -1,       since version 0; Kafka's default where not zero
 //!     1+         directories: Vec<Uuid>,       since version 1
 //!     2+ (tag 1) last_known_elr: Option<Vec<BrokerId>>,
@@ -247,13 +247,13 @@ macro_rules! message {
 macro_rules! records {
     ($(
         $(#[$about:meta])*
-        $key:literal $variant:ident $record:ident 0..=$version_max:literal { $($rows:tt)* }
+        $key:literal $variant:ident $visibility:vis $record:ident 0..=$version_max:literal { $($rows:tt)* }
     )*) => {
-        $( message! { $(#[$about])* pub $record 0..=$version_max { $($rows)* } } )*
+        $( message! { $(#[$about])* $visibility $record 0..=$version_max { $($rows)* } } )*
 
-        /// One metadata record.
+        /// One record of the metadata log. Unlike the released `Record`, it follows Kafka's releases.
         #[derive(Clone, Debug, PartialEq)]
-        pub enum Record {
+        pub(crate) enum MetadataRecord {
             $( $(#[$about])* $variant($record), )*
         }
 
@@ -264,28 +264,28 @@ macro_rules! records {
                 pub(crate) const KEY: i16 = $key;
             }
 
-            impl From<$record> for Record {
+            impl From<$record> for MetadataRecord {
                 fn from(record: $record) -> Self {
                     Self::$variant(record)
                 }
             }
         )*
 
-        impl Record {
+        impl MetadataRecord {
             /// Kafka's name of the record, for example `PartitionRecord`.
-            pub fn name(&self) -> &'static str {
+            pub(crate) fn name(&self) -> &'static str {
                 match self { $( Self::$variant(_) => stringify!($record), )* }
             }
             /// Kafka's number of the record type.
-            pub fn key(&self) -> i16 {
+            pub(crate) fn key(&self) -> i16 {
                 match self { $( Self::$variant(_) => $key, )* }
             }
             /// The highest version in the table.
-            pub fn version_max(&self) -> i16 {
+            pub(crate) fn version_max(&self) -> i16 {
                 match self { $( Self::$variant(_) => $version_max, )* }
             }
             /// The fields of this version, by name, without secrets.
-            pub fn show(&self, version: i16) -> Vec<(&'static str, FieldValue)> {
+            pub(crate) fn show(&self, version: i16) -> Vec<(&'static str, FieldValue)> {
                 match self { $( Self::$variant(record) => MessageCodec::display_fields(record, version), )* }
             }
             pub(super) fn check_body(&self, version: i16) -> Result<(), EncodeError> {
@@ -308,7 +308,7 @@ macro_rules! records {
                         filled.map_err(|error| error.with_field_context(format_args!("{place}{version}")))?;
                         Ok(Self::$variant(record))
                     } )*
-                    _ => Err(DecodeError::new(format!("no metadata record has the number {key}"))),
+                    _ => Err(DecodeError::unknown_record(key.into())),
                 }
             }
         }

@@ -8,7 +8,9 @@
 
 use crate::ids::{BrokerId, Epoch};
 use crate::image::Image;
-use crate::records::{ProducerIdsRecord, Record};
+use crate::records::current::{MetadataRecord, ProducerIdsRecord};
+
+pub use crate::released::record_functions::epoch_jump_records;
 
 /// More than the elections of one partition that a copy can lack.
 const EPOCH_INCREMENT: Epoch = 1_000;
@@ -16,12 +18,12 @@ const EPOCH_INCREMENT: Epoch = 1_000;
 const PRODUCER_ID_INCREMENT: i64 = 1_000_000_000;
 
 /// The records that raise all epochs and the next producer id.
-pub fn epoch_jump_records(image: &Image) -> impl Iterator<Item = Record> + '_ {
-    let partitions = image.records().filter_map(|record| {
-        let Record::Partition(mut partition) = record else { return None };
+pub(crate) fn raise_epochs(image: &Image) -> impl Iterator<Item = MetadataRecord> + '_ {
+    let partitions = image.snapshot_records().filter_map(|record| {
+        let MetadataRecord::Partition(mut partition) = record else { return None };
         partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCH_INCREMENT);
         partition.partition_epoch = partition.partition_epoch.saturating_add(EPOCH_INCREMENT);
-        Some(Record::Partition(partition))
+        Some(MetadataRecord::Partition(partition))
     });
     let current_next_id = image.next_producer_id().unwrap_or(0);
     let next_producer_id = current_next_id.saturating_add(PRODUCER_ID_INCREMENT);

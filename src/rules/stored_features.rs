@@ -16,6 +16,7 @@ use super::{ReadContext, moves, policy, undersized_topics};
 use crate::features::gate;
 use crate::ids::{BrokerId, ConfigResource, Offset};
 use crate::image::{ConfigurationImage, Image};
+use crate::records::current::MetadataRecord;
 use crate::records::{ConfigRecord, Record};
 
 /// The beginning of all keys.
@@ -229,9 +230,9 @@ impl<'a> StoredState<'a> {
 }
 
 /// Whether these records only move keys from one place to the other, which changes no state.
-pub(crate) fn is_relocation(records: &[Record]) -> bool {
-    let is_move = |pair: &[Record]| match pair {
-        [Record::Config(set), Record::Config(deletion)] => {
+pub(crate) fn is_relocation(records: &[MetadataRecord]) -> bool {
+    let is_move = |pair: &[MetadataRecord]| match pair {
+        [MetadataRecord::Config(set), MetadataRecord::Config(deletion)] => {
             set.name == deletion.name
                 && set.value.is_some()
                 && deletion.value.is_none()

@@ -133,8 +133,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("security", &["tls", "sasl", "files"]),
     ("api", &["rules", "image", "records"]),
     ("describe", &["rules", "image", "records"]),
-    // old_paths: only for the re-exports at released paths, here and in node.
-    ("format", &["rules", "records", "files", "old_paths"]),
+    ("format", &["rules", "records", "files"]),
     ("feed", &["image", "records", "files"]),
     // api: the schemas against which the responses of brokers are checked.
     ("client", &["feed", "api", "security", "image", "records", "files"]),
@@ -175,7 +174,6 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "image",
             "records",
             "tls",
-            "old_paths",
         ],
     ),
     // node: yakt doctor makes the node's checks of disk space and certificates.
@@ -200,7 +198,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
 ];
 
 /// These modules connect the others, so they may import everything.
-const WIRING_MODULES: &[&str] = &["cli", "embedded", "main", "lib", "old_paths"];
+const WIRING_MODULES: &[&str] = &["cli", "embedded", "main", "lib", "released"];
 
 #[test]
 fn modules_import_only_allowed_modules() {
@@ -226,11 +224,13 @@ fn forbidden_imports<'a>(module: &'a str, code: &'a str) -> impl Iterator<Item =
         .map(|(_, allowed_modules)| *allowed_modules);
     let allowed_modules =
         allowed_modules.unwrap_or_else(|| panic!("{module} has no row in MAY_IMPORT"));
-    let modules = imported_modules(code).into_iter().filter(move |other_module| {
-        other_module != module
-            && !BASE_MODULES.contains(&other_module.as_str())
-            && !allowed_modules.contains(&other_module.as_str())
-    });
+    let code_without_re_exports = code.replace("pub use crate::released::", "pub use ");
+    let modules =
+        imported_modules(&code_without_re_exports).into_iter().filter(move |other_module| {
+            other_module != module
+                && !BASE_MODULES.contains(&other_module.as_str())
+                && !allowed_modules.contains(&other_module.as_str())
+        });
     let reserved_imports = RESERVED
         .iter()
         .filter(move |(import, permitted_modules)| {
@@ -315,6 +315,34 @@ fn import_check_finds_forbidden_imports() {
     assert_eq!(violations("rules", "let x = crate::feed::Published::new();"), ["feed"]);
     assert_eq!(violations("rules", "// tokio::spawn is not for us"), Vec::<String>::new());
     assert_eq!(violations("feed", "openraft::Raft::new()"), ["openraft"]);
+    assert_eq!(violations("feed", "use crate::released::records::Record;"), ["released"]);
+    assert_eq!(violations("feed", "pub use crate::released::paths::a;"), Vec::<String>::new());
+}
+
+/// These calls return the released `Record`, which omits what later versions of Kafka add.
+const RELEASED_READERS: &[&str] = &[
+    "(Record::decode(",
+    " Record::decode(",
+    ".decode()",
+    ".decoded()",
+    ".read_since(",
+    "image.records()",
+    "visible().records()",
+    "epoch_jump_records(",
+];
+
+#[test]
+fn readers_of_the_log_use_its_own_record_type() {
+    let mut violations = Vec::new();
+    for file in source_files() {
+        if is_test_code(&file) || top_level_module(&file) == "released" {
+            continue;
+        }
+        let code = strip_test_modules(&read_file(&file));
+        let calls = RELEASED_READERS.iter().filter(|it| code.contains(*it));
+        violations.extend(calls.map(|call| format!("{} must not call {call}", file.display())));
+    }
+    assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 
 #[test]

@@ -234,7 +234,8 @@ impl BackupDirectory {
         let unfinished_dir = append_suffix(&directory, UNFINISHED);
         let write_result = write_backup(state, lacks_deleted, timestamp, &unfinished_dir);
         let backup = write_result.and_then(|backup| {
-            let is_identical = backup.state()?.image.records().eq(state.image.records());
+            let is_identical =
+                backup.state()?.image.snapshot_records().eq(state.image.snapshot_records());
             ensure!(
                 is_identical,
                 "{} differs from the cluster metadata after writing",
@@ -359,8 +360,13 @@ fn write_backup(
     let end = image_snapshot_id(image);
     let snapshot = directory.join(end.file_name());
     let header = SnapshotHeader::of(image);
-    let checksum =
-        snapshot_file::write(&snapshot, end, &header, metadata_version, image.records())?;
+    let checksum = snapshot_file::write_with_checksums(
+        &snapshot,
+        end,
+        &header,
+        metadata_version,
+        image.snapshot_records(),
+    )?;
     let cluster_id = cluster_id.clone();
     let epoch = *epoch;
     let directory = directory.to_owned();
@@ -372,7 +378,7 @@ fn write_backup(
         taken: taken_ms,
         lacks_deleted,
         sessionless_brokers: image.sessionless_incarnations(),
-        checksum,
+        checksum: checksum.whole_file,
     };
     let manifest = backup.directory.join(MANIFEST);
     write_durably(&manifest, backup.manifest_text().as_bytes())?;

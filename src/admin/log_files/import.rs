@@ -16,8 +16,8 @@ use crate::image::Image;
 use crate::quorum::{self, OfflineStore};
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
-use crate::records::{AbortTransactionRecord, Record};
-use crate::rules::epoch_jump::epoch_jump_records;
+use crate::records::current::{AbortTransactionRecord, MetadataRecord};
+use crate::rules::epoch_jump::raise_epochs;
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, RandomSource, SystemClock};
 
@@ -83,7 +83,8 @@ where
     quorum::import_log(settings, start_state.as_ref(), log, epoch)?;
     let mut store = OfflineStore::open(settings, Arc::new(clock)).await?;
     store.take_snapshot().await?;
-    let is_same = store.published().image.records().eq(expected.visible().records());
+    let is_same =
+        store.published().image.snapshot_records().eq(expected.visible().snapshot_records());
     store.close();
     ensure!(is_same, "{} differs from the source after the import", directory.display());
     lost_log_recovery::note_log_created(settings, now)
@@ -114,12 +115,12 @@ fn epoch_jump_batches(
     let time = now.max(image.last_time());
     let metadata_version = image.features().metadata_version().unwrap_or_default();
     let abort = image.open_transaction().map(|_| AbortTransactionRecord::default().into());
-    let mut records = abort.into_iter().chain(epoch_jump_records(image.visible())).peekable();
+    let mut records = abort.into_iter().chain(raise_epochs(image.visible())).peekable();
     let mut next_offset = image.end_offset();
     std::iter::from_fn(move || {
         records.peek()?;
-        let chunk: Vec<Record> = records.by_ref().take(RECORDS_PER_BATCH_MAX).collect();
-        let batch = Batch::build(next_offset, epoch, time, metadata_version, &chunk);
+        let chunk: Vec<MetadataRecord> = records.by_ref().take(RECORDS_PER_BATCH_MAX).collect();
+        let batch = Batch::from_records(next_offset, epoch, time, metadata_version, &chunk);
         next_offset += chunk.len() as Offset;
         Some(batch.map_err(Into::into))
     })

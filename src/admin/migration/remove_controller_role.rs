@@ -104,12 +104,12 @@ impl RoleRemovalPlan {
         let voters = self.controllers.clone();
         let header = SnapshotHeader { kraft_version: 1, voters, ..SnapshotHeader::of(&self.image) };
         let end = self.copy.end;
-        snapshot_file::write(
+        snapshot_file::write_with_checksums(
             &new_folder.join(end.file_name()),
             end,
             &header,
             level,
-            self.image.records(),
+            self.image.snapshot_records(),
         )?;
         let state = kafka_quorum_state::text(self.copy.quorum_state.epoch.max(end.epoch));
         write_durably(&new_folder.join(kafka_quorum_state::FILE), state.as_bytes())?;

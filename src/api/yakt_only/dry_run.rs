@@ -17,6 +17,7 @@ use crate::features::METADATA_VERSION_MIN;
 use crate::ids::ApiKey;
 use crate::records::Record;
 use crate::records::batch::Batch;
+use crate::records::current::MetadataRecord;
 use crate::refusal::{self, Refusal};
 use crate::rules::{Decision, DecisionContext, ReadContext};
 
@@ -109,10 +110,10 @@ impl DryRunResult {
     }
 
     /// The records that would be written.
-    pub fn records(&self) -> anyhow::Result<Vec<Record>> {
+    pub(crate) fn metadata_records(&self) -> anyhow::Result<Vec<MetadataRecord>> {
         let Some(batch) = &self.batch else { return Ok(Vec::new()) };
         let batch = Batch(Bytes::from(STANDARD.decode(batch)?));
         batch.verify()?;
-        Ok(batch.decode()?)
+        Ok(batch.decode_records()?)
     }
 }

@@ -36,7 +36,7 @@ impl ActiveController<'_> {
         let origin = RecordOrigin::background_task(BackgroundTask::Unknown);
         if !records.is_empty()
             && self.leader.tasks_paused_until <= self.now.ticks
-            && self.propose_records(&records, &[], &origin).is_err()
+            && self.propose_records(records, &[], &origin).is_err()
         {
             self.leader.tasks_paused_until = self.now.ticks.plus_ms(FAILURE_BACKOFF_MS);
         }
@@ -67,15 +67,16 @@ impl ActiveController<'_> {
         };
         let ctx = self.decision_context(&self.node.task_caller, 0);
         let decide = || operation.decide_next_slice(&ctx, self.leader.commit_ms);
-        let slice = catch_panic(operation.origin.source, decide).filter(|slice| {
-            slice.records.is_empty()
-                || self.propose_records(&slice.records, &[], &operation.origin).is_ok()
-        });
+        let mut slice = catch_panic(operation.origin.source, decide);
+        let records = slice.as_mut().map(|slice| std::mem::take(&mut slice.records));
+        if let Some(records) = records.filter(|records| !records.is_empty()) {
+            match self.propose_records(records, &[], &operation.origin) {
+                Ok(()) => self.leader.mark_proposal_as_slice(),
+                Err(_) => slice = None,
+            }
+        }
         let is_proposed = slice.is_some();
         if let Some(slice) = slice {
-            if !slice.records.is_empty() {
-                self.leader.mark_proposal_as_slice();
-            }
             for change in slice.live {
                 self.leader.soft_state.apply(change);
             }

@@ -219,11 +219,9 @@ impl ActiveController<'_> {
         if records.is_empty() {
             return;
         }
-        if let Err(refusal) = self.propose_records(
-            &records,
-            &[],
-            &RecordOrigin::background_task(BackgroundTask::Term),
-        ) {
+        if let Err(refusal) =
+            self.propose_records(records, &[], &RecordOrigin::background_task(BackgroundTask::Term))
+        {
             tracing::error!(%refusal, "the bootstrap records could not be written");
         }
     }

@@ -35,7 +35,7 @@ impl QuorumController {
         let mut controller =
             ActiveController { leader, node: &mut self.node, effects: &mut effects, now };
         let origin = RecordOrigin::background_task(BackgroundTask::Idle);
-        if controller.propose_records(&[NoOpRecord {}.into()], &[], &origin).is_ok() {
+        if controller.propose_records(vec![NoOpRecord {}.into()], &[], &origin).is_ok() {
             controller.submit_batch();
         }
         Some(effects)

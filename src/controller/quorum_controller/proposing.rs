@@ -5,6 +5,7 @@ use crate::controller::batch_accumulator::{AccumulatedBatch, BatchAccumulator, R
 use crate::controller::{Proposal, RecordOrigin, operator_log};
 use crate::ids::BrokerId;
 use crate::records::Record;
+use crate::records::current::MetadataRecord;
 use crate::refusal::{self, Refusal};
 use crate::rules::maintenance::demotions::is_demotion_record;
 
@@ -12,7 +13,24 @@ impl ActiveController<'_> {
     /// Adds these records to the batch of this step and applies them to `ahead`.
     pub(super) fn propose_records(
         &mut self,
-        records: &[Record],
+        records: Vec<Record>,
+        sessionless_brokers: &[BrokerId],
+        origin: &RecordOrigin,
+    ) -> Result<(), Refusal> {
+        let has_demotion = records.iter().any(is_demotion_record);
+        let records: Vec<_> = records.into_iter().map(MetadataRecord::from).collect();
+        self.add_to_batch(&records, sessionless_brokers, origin)?;
+        if has_demotion {
+            self.leader
+                .schedule
+                .reschedule_demotion_check(&self.leader.ahead_image, self.now.ticks);
+        }
+        Ok(())
+    }
+
+    fn add_to_batch(
+        &mut self,
+        records: &[MetadataRecord],
         sessionless_brokers: &[BrokerId],
         origin: &RecordOrigin,
     ) -> Result<(), Refusal> {
@@ -35,11 +53,6 @@ impl ActiveController<'_> {
                     .iter()
                     .for_each(|record| self.effects.fences.count_fencing(record, origin.source));
                 operator_log::warn_outdated_passwords(records, &self.node.settings);
-                if records.iter().any(is_demotion_record) {
-                    self.leader
-                        .schedule
-                        .reschedule_demotion_check(&self.leader.ahead_image, self.now.ticks);
-                }
                 if records.iter().any(is_unfence_record) {
                     self.note_unclean_check();
                     self.leader.schedule.on_broker_unfenced(self.now.ticks);
@@ -54,7 +67,7 @@ impl ActiveController<'_> {
                 // The decision may fit into a batch of its own.
                 self.leader.batch = Some(batch);
                 self.submit_batch();
-                return self.propose_records(records, sessionless_brokers, origin);
+                return self.add_to_batch(records, sessionless_brokers, origin);
             }
             Err(Rejected::BatchAborted(error)) => {
                 self.abort_batch(!is_first, &error);
@@ -120,13 +133,13 @@ impl ActiveController<'_> {
 }
 
 /// Whether the record makes a replica available again in a new directory.
-fn marks_replaced_directory(record: &Record) -> bool {
-    let Record::PartitionChange(change) = record else { return false };
+fn marks_replaced_directory(record: &MetadataRecord) -> bool {
+    let MetadataRecord::PartitionChange(change) = record else { return false };
     change.directories.as_ref().is_some_and(|ids| ids.contains(&crate::ids::directory::REPLACED))
 }
 
-fn is_unfence_record(record: &Record) -> bool {
-    matches!(record, Record::BrokerRegistrationChange(change) if change.fenced == -1)
+fn is_unfence_record(record: &MetadataRecord) -> bool {
+    matches!(record, MetadataRecord::BrokerRegistrationChange(change) if change.fenced == -1)
 }
 
 /// The request needs a record that brokers could not read (a string longer than 32,767 bytes, or a batch over

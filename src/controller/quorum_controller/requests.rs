@@ -145,7 +145,7 @@ impl ActiveController<'_> {
             records.push(NoOpRecord {}.into());
         }
         if !records.is_empty()
-            && let Err(refusal) = self.propose_records(&records, &sessionless, &origin)
+            && let Err(refusal) = self.propose_records(records, &sessionless, &origin)
         {
             // The decision failed, so its changes of soft state are dropped too.
             if let Some((waiting_request, _)) = response {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::ids::{BrokerId, Endpoint, Uuid};
-use crate::records::{ConfigRecord, FeatureLevelRecord, TopicRecord};
+use crate::records::{ConfigRecord, FeatureLevelRecord, Record, TopicRecord};
 
 const ID: SnapshotId = SnapshotId { epoch: 3, end_offset: 1234 };
 

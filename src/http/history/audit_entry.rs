@@ -8,9 +8,9 @@ use super::offset_or_time::MomentJson;
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::describe::ChangeDescription;
 use crate::ids::{Millis, Offset, Stamp};
-use crate::records::Record;
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
+use crate::records::current::MetadataRecord;
 use crate::rules::stored_features::is_relocation;
 
 /// The reason of a new leader epoch if the leader before it is not known.
@@ -167,7 +167,7 @@ pub(crate) fn api_name(source: ChangeSource) -> Option<String> {
 pub(super) fn change_reason(
     origin: &RecordOrigin,
     batch: &Batch,
-    records: &[Record],
+    records: &[MetadataRecord],
     control: &[ControlRecord],
 ) -> Option<&'static str> {
     let task = match origin.source {
@@ -179,7 +179,10 @@ pub(super) fn change_reason(
         BackgroundTask::Unknown if is_relocation(records) => "upgrade or downgrade of controllers",
         BackgroundTask::Term => match control {
             _ if batch.base_offset() == 0 => "cluster created",
-            [] if records.iter().any(|record| matches!(record, Record::FeatureLevel(_))) => {
+            [] if records
+                .iter()
+                .any(|record| matches!(record, MetadataRecord::FeatureLevel(_))) =>
+            {
                 "cluster created"
             }
             [ControlRecord::KRaftVoters(_), ControlRecord::KRaftVoters(_)] => {

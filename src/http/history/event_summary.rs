@@ -5,7 +5,7 @@ use rustc_hash::FxHashSet;
 
 use crate::describe::{ChangeDescription, many};
 use crate::ids::{NO_BROKER, TopicId};
-use crate::records::Record;
+use crate::records::current::MetadataRecord;
 
 /// So many changes of partitions need no summary.
 const SUMMARY_THRESHOLD: usize = 3;
@@ -21,10 +21,10 @@ pub(crate) struct PartitionEffects {
 
 impl PartitionEffects {
     /// `records`: all that the event wrote.
-    pub(super) fn from_records(records: &[Record]) -> Self {
+    pub(super) fn from_records(records: &[MetadataRecord]) -> Self {
         let mut effects = Self::default();
         for record in records {
-            let Record::PartitionChange(change) = record else { continue };
+            let MetadataRecord::PartitionChange(change) = record else { continue };
             if change.replicas.is_some()
                 || change.adding_replicas.is_some()
                 || change.removing_replicas.is_some()

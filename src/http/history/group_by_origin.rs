@@ -14,9 +14,9 @@ use crate::describe::{ChangeDescription, PreviousState, ResourceNames};
 use crate::feed::record_origin::LoggedBatch;
 use crate::ids::{BrokerId, Offset};
 use crate::image::Image;
-use crate::records::Record;
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
+use crate::records::current::MetadataRecord;
 
 impl CommittedLog {
     /// The entries of a batch that match the filter, in the order of the log.
@@ -83,7 +83,7 @@ pub(super) fn batch_audit_entries(
 /// The consecutive records of one origin.
 pub(super) struct OriginChanges<'a> {
     pub(super) head: EntryHead,
-    pub(super) records: &'a [Record],
+    pub(super) records: &'a [MetadataRecord],
     pub(super) changes: Vec<ChangeDescription>,
 }
 
@@ -138,7 +138,7 @@ pub(super) fn describe_by_origin(
     if !origins.iter().any(|(_, origin)| is_selected(origin)) {
         return Ok(false);
     }
-    let records = batch.decode()?;
+    let records = batch.decode_records()?;
     let control = batch.decode_control()?;
     let (names, has_unknown_names) = names.names_for(batch, &records, image_before)?;
     let mut previous_state = image_before.map(PreviousState::new);

@@ -106,13 +106,15 @@ pub(crate) async fn plan_request(
         .answer()
         .ok()
         .and_then(|body| kafka_json_codec::decode_response(schema, version, &body));
-    let (Some(response), Ok(records)) = (response, result.records()) else {
+    let (Some(response), Ok(records)) = (response, result.metadata_records()) else {
         return Err(refusal::internal().into());
     };
-    let mut changes = describe::describe_records(
+    let mut changes = describe::describe_changes_by(
+        describe::ChangeAuthor::Other,
         state.image.end_offset(),
         &records,
         &ResourceNames::new(state.image.clone()),
+        None,
     );
     let omitted_count = changes.len().saturating_sub(CHANGES_MAX);
     changes.truncate(CHANGES_MAX);

@@ -26,7 +26,7 @@ use crate::quorum::log::{store_layout, unreadable_entries};
 use crate::quorum::openraft_types::LogId;
 use crate::quorum::publisher::Publisher;
 use crate::quorum::snapshot::SnapshotStore;
-use crate::records::Record;
+use crate::records::current::MetadataRecord;
 use crate::text_normalization::capitals;
 use crate::time_and_random::Clock;
 
@@ -210,8 +210,8 @@ impl LogReplay<'_> {
             let record_count = usize::try_from(batch.record_count()).unwrap_or(0);
             if batch.is_control() {
                 count("control".to_owned(), record_count);
-            } else if let Ok(records) = batch.decode() {
-                records.iter().map(Record::name).for_each(|name| count(capitals(name), 1));
+            } else if let Ok(records) = batch.decode_records() {
+                records.iter().map(MetadataRecord::name).for_each(|name| count(capitals(name), 1));
             } else {
                 count("unreadable".to_owned(), record_count);
             }

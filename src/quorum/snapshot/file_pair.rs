@@ -76,7 +76,7 @@ impl SnapshotFilePair {
                     id,
                     &SnapshotHeader::of(image),
                     version,
-                    image.records(),
+                    image.snapshot_records(),
                 )?;
                 rename_file(&temporary, &path)?;
                 (checksums.whole_file, Some(checksums))

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::ids::{BrokerId, Endpoint, STRING_BYTES_MAX, Uuid, Voter};
 use crate::records::tests::{broker_ids, from_hex, partition_record};
-use crate::records::{ConfigRecord, NoOpRecord, PartitionChangeRecord, PartitionRecord};
+use crate::records::{ConfigRecord, NoOpRecord, PartitionChangeRecord, PartitionRecord, Record};
 
 #[test]
 fn first_quorum_batch_matches_kafka_bytes() {

@@ -12,7 +12,7 @@ use crate::ids::{BrokerId, Millis, Offset, PartitionIndex, Stamp, TopicId};
 use crate::image::Image;
 use crate::image::partition::NO_LEADER_CHANGE;
 use crate::records::batch::Batch;
-use crate::records::{PartitionChangeRecord, Record};
+use crate::records::current::{MetadataRecord, PartitionChangeRecord};
 
 /// Failures of brokers and unclean elections count for this time.
 pub(super) const RECENT_MS: Millis = 10 * 60_000;
@@ -64,9 +64,9 @@ impl RecentEvents {
             let stamp = Stamp { offset: raw_record.offset, time: batch.time() };
             // A value begins with the version of its frame and the type of its record.
             if raw_record.value.get(1).is_some_and(|kind| RECORD_TYPES.contains(kind))
-                && let Ok(record) = Record::decode(raw_record.value)
+                && let Ok(record) = MetadataRecord::decode(raw_record.value)
                 // No leader drops a follower in a fencing.
-                && !matches!(&record, Record::PartitionChange(change)
+                && !matches!(&record, MetadataRecord::PartitionChange(change)
                     if !is_unclean_election(change) && is_fencing(stamp.offset))
             {
                 self.note_record(&record, stamp, images, &is_requested);
@@ -76,14 +76,16 @@ impl RecentEvents {
 
     fn note_record(
         &mut self,
-        record: &Record,
+        record: &MetadataRecord,
         stamp: Stamp,
         images @ [image_before, _]: [&Image; 2],
         is_requested: impl Fn(Offset) -> bool,
     ) {
         match record {
-            Record::PartitionChange(change) => self.note_partition_change(change, stamp, images),
-            Record::BrokerRegistrationChange(change) if change.fenced == 1 => {
+            MetadataRecord::PartitionChange(change) => {
+                self.note_partition_change(change, stamp, images)
+            }
+            MetadataRecord::BrokerRegistrationChange(change) if change.fenced == 1 => {
                 let broker = image_before.broker(change.broker_id);
                 let is_stopping = self.stopping_brokers.remove(&change.broker_id)
                     || broker.is_some_and(|broker| broker.in_controlled_shutdown);
@@ -97,10 +99,12 @@ impl RecentEvents {
                 }
                 times.push_back(stamp.time);
             }
-            Record::BrokerRegistrationChange(change) if change.in_controlled_shutdown == 1 => {
+            MetadataRecord::BrokerRegistrationChange(change)
+                if change.in_controlled_shutdown == 1 =>
+            {
                 self.stopping_brokers.insert(change.broker_id);
             }
-            Record::BrokerRegistrationChange(change) if change.fenced == -1 => {
+            MetadataRecord::BrokerRegistrationChange(change) if change.fenced == -1 => {
                 self.stopping_brokers.remove(&change.broker_id);
             }
             _ => {}

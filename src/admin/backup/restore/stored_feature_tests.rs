@@ -107,7 +107,8 @@ fn relocate(cluster: &mut TestCluster) -> usize {
     let batches = std::iter::from_fn(|| {
         let records = StoredState::of(&cluster.image).relocation_records();
         assert!(records.len() <= RECORDS_PER_DECISION_MAX);
-        assert_eq!(is_relocation(&records), !records.is_empty());
+        let logged: Vec<_> = records.iter().map(|record| record.to_current()).collect();
+        assert_eq!(is_relocation(&logged), !records.is_empty());
         (!records.is_empty()).then(|| cluster.write_records(records))
     });
     batches.take(100).count()

@@ -1,5 +1,5 @@
 //! The paths that released versions gave to items that have moved. Programs may use them; this crate does not.
-//! `tests/it/old_paths.rs` lists them.
+//! `tests/it/released_paths.rs` lists them.
 //!
 //! A file that logs keeps its released log target as `LOG_TARGET`, so that a filter in `yakt.log` selects the same
 //! lines.
