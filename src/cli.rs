@@ -4,7 +4,9 @@
 //! change nothing. No other module prints.
 
 mod backup;
+mod command_examples;
 mod command_groups;
+mod guessed_commands;
 mod local_broker;
 mod remove_controller_role;
 mod startup_banner;

@@ -10,7 +10,9 @@ use clap::{Arg, ArgMatches, Command, CommandFactory};
 
 use super::CommandLine;
 use super::backup::parse_bounded_duration;
+use super::command_examples::with_examples;
 use super::command_groups::with_grouped_help;
+use super::guessed_commands::with_tip;
 use super::list_entries::{hint_for_usage_error, is_like_entry};
 use crate::text_escaping::quote_shell_argument;
 
@@ -18,19 +20,20 @@ const TIMEOUT: &str = "timeout";
 
 /// All commands with their options.
 pub(super) fn command_line_parser() -> Command {
-    CommandLine::command().mut_subcommands(|command| {
+    CommandLine::command().mut_subcommands(with_examples).mut_subcommands(|command| {
         let has_option = |id: &str| command.get_arguments().any(|option| option.get_id() == id);
         // An observer is a server.
         if !has_option("command_config") || command.get_name() == "observe" {
             return command;
         }
+        let during_wait = if has_option("wait") { ", also during --wait" } else { "" };
         let timeout = Arg::new(TIMEOUT)
             .long(TIMEOUT)
             .value_name("TIME")
             .value_parser(parse_bounded_duration)
             .conflicts_with_all(has_option("every").then_some("every"))
             .help_heading(None)
-            .help("Fail after this time, such as 5s, also during --wait. A change that was sent can still take effect");
+            .help(format!("Fail after this time, such as 5s{during_wait}. A change that was sent can still take effect"));
         command.arg(timeout)
     })
 }
@@ -42,7 +45,7 @@ pub(super) fn parse_arguments(mut args: Vec<OsString>) -> Result<ArgMatches, cla
         |args: &[OsString]| with_grouped_help(command_line_parser()).try_get_matches_from(args);
     let error = match parse(&args) {
         Err(error) if error.kind() == ErrorKind::ValueValidation => error,
-        result => return result,
+        result => return result.map_err(with_tip),
     };
     let is_about_wait =
         context(&error, ContextKind::InvalidArg).is_some_and(|name| name.starts_with("--wait"));
@@ -149,6 +152,20 @@ mod tests {
             }
         }
         assert_eq!(forms["yes"].0, Some('y'));
+    }
+
+    #[test]
+    fn help_mentions_only_options_of_its_command() {
+        let mut parser = command_line_parser();
+        parser.build();
+        for command in parser.get_subcommands_mut() {
+            let help = command.render_long_help().to_string();
+            let words = help.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-');
+            for name in words.filter_map(|word| word.strip_prefix("--")) {
+                let exists = command.get_arguments().any(|option| option.get_long() == Some(name));
+                assert!(exists, "the help of {command} mentions --{name}");
+            }
+        }
     }
 
     #[test]

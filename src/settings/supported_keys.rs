@@ -365,7 +365,7 @@ pub static TABLE: &[SupportedKey] = &[
     SupportedKey::text_key("yakt.moves.client.config", |settings, value| {
         settings.yakt_moves_client_config = (!value.is_empty()).then(|| PathBuf::from(value));
         Ok(())
-    }, "client properties file with the security settings for these requests, as for --command-config; unset: PLAINTEXT"),
+    }, "client properties file with the security settings for these requests, in the format of Kafka's admin clients; unset: PLAINTEXT"),
     SupportedKey::text_key("yakt.moves.listener.name", |settings, value| {
         settings.yakt_moves_listener_name = (!value.is_empty()).then(|| value.to_owned());
         Ok(())
