@@ -67,19 +67,28 @@ fn lock_exclusively(lock: &mut File, directory: &Path) -> anyhow::Result<()> {
     }
 }
 
-/// The process that uses this directory. Unlike an attempt to lock it, this cannot make a concurrent start
-/// fail.
+/// The process that uses this directory. On Linux, this cannot make a concurrent start fail, unlike an attempt to
+/// lock it.
 pub fn lock_owner(directory: &Path) -> Option<u32> {
     let path = directory.join(LOCK_FILE);
     let inode = format!(":{}", std::fs::metadata(&path).ok()?.ino());
-    let process = read_small_text(path).ok()?;
+    let process = read_small_text(&path).ok()?;
     // 1: FLOCK  ADVISORY  WRITE 4711 fe:00:131 0 EOF
-    let locks = std::fs::read_to_string("/proc/locks").ok()?;
+    let Ok(locks) = std::fs::read_to_string("/proc/locks") else {
+        return if refuses_shared_lock(&path) { process.trim().parse().ok() } else { None };
+    };
     let mut locks = locks.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
     let is_held = locks.any(|fields| {
         fields.contains(&process.trim()) && fields.iter().any(|field| field.ends_with(&inode))
     });
     process.trim().parse().ok().filter(|_| is_held)
+}
+
+/// Whether a process holds the lock of this file, on a system that does not list its locks. A node that starts at that very
+/// moment fails, and must be started again.
+fn refuses_shared_lock(path: &Path) -> bool {
+    File::open(path)
+        .is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
 /// A directory that no Kafka process uses or can start to use until this is dropped.
@@ -140,7 +149,12 @@ mod tests {
         let error = LockedDirectory::take(directory.path()).expect_err("taken");
         let expected = format!("in use by process {}", std::process::id());
         assert!(error.to_string().contains(&expected), "{error}");
+        let lock_file = directory.path().join(LOCK_FILE);
+        assert_eq!(lock_owner(directory.path()), Some(std::process::id()));
+        assert!(refuses_shared_lock(&lock_file));
         drop(first_lock);
+        assert_eq!(lock_owner(directory.path()), None);
+        assert!(!refuses_shared_lock(&lock_file));
         LockedDirectory::take(directory.path()).expect("free again");
     }
 }

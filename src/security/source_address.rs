@@ -76,6 +76,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "it needs several loopback addresses")]
     async fn connection_comes_from_own_host_if_that_is_an_address_of_this_machine() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (resolver, connect_time) = (NameResolver::default(), Duration::from_secs(30));

@@ -68,6 +68,7 @@ fn single_controller_migrates_both_ways_with_topics() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs several loopback addresses")]
 fn migration_waits_for_unreachable_voter() {
     let root = temp_directory();
     let root = root.path();

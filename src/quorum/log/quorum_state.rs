@@ -122,9 +122,9 @@ impl QuorumState {
 
     /// A file that can be read but not written.
     #[cfg(test)]
-    pub(crate) fn with_full_disk(directory: &Path) -> Self {
+    pub(crate) fn with_failing_writes(directory: &Path) -> Self {
         let mut state = Self::open(directory).unwrap();
-        state.file = OpenOptions::new().write(true).open("/dev/full").unwrap();
+        state.file = File::open("/dev/null").unwrap();
         state
     }
 

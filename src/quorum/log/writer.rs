@@ -329,7 +329,7 @@ mod tests {
 
     const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
-    /// A writer whose `quorum-state` is on a full disk. The log holds a sender as long as it lives.
+    /// A writer whose `quorum-state` cannot be written. The log holds a sender as long as it lives.
     #[track_caller]
     fn assert_stops_after_fault(committed_id: Option<LogId>, setup: impl FnOnce(&LogWriter)) {
         let directory = tempfile::tempdir().unwrap();
@@ -337,7 +337,7 @@ mod tests {
             Database::builder(directory.path().join(store_layout::STORE_DIR)).open().unwrap();
         let log = database.keyspace(store_layout::LOG, store_layout::log_options).unwrap();
         let meta = database.keyspace(store_layout::META, store_layout::meta_options).unwrap();
-        let state = QuorumState::with_full_disk(directory.path());
+        let state = QuorumState::with_failing_writes(directory.path());
         let fault = FaultHandler::new();
         let (writer, thread) =
             LogWriter::start(database, log, meta, state, committed_id, fault.clone()).unwrap();
@@ -397,6 +397,23 @@ mod tests {
         bytes[hole..hole + 512].fill(0);
         std::fs::write(&path, bytes).unwrap();
         assert!(journal_repair::truncate_torn_tail(&store).unwrap(), "it is taken for damage");
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn entries_and_votes_are_not_acknowledged_without_their_sync() {
+        use testkit::failing_syncs::with_failing_syncs;
+
+        let directory = tempfile::tempdir().unwrap();
+        let mut thread = writer_thread(directory.path());
+        let mut group = WriteGroup::default();
+        group.add(first_append(100));
+        let result = with_failing_syncs(|| thread.write_group(&mut group).now_or_never().unwrap());
+        assert!(result.is_err(), "the journal was not synced");
+        assert_eq!(lock(&thread.progress).written_sequence, 0);
+
+        let result = with_failing_syncs(|| thread.quorum_state.save_vote(Vote::new(1, 1)));
+        assert!(result.is_err(), "the vote was not synced");
     }
 
     /// A follower that catches up learns that everything is committed long before it is on the disk.

@@ -393,4 +393,5 @@ fn unknown_outcome_error(reason: &str) -> Refusal {
 }
 
 #[cfg(test)]
+#[cfg(tokio_unstable)]
 mod tests;

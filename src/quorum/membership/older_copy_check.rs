@@ -59,4 +59,5 @@ async fn query_members(identities: &PeerIdentities, log: &RaftLog, retry_time: D
 }
 
 #[cfg(test)]
+#[cfg(tokio_unstable)]
 mod tests;

@@ -179,4 +179,5 @@ fn describe_difference(end_offset: i64, voters: &[u64]) -> String {
 }
 
 #[cfg(test)]
+#[cfg(tokio_unstable)]
 mod tests;

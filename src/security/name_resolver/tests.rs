@@ -171,6 +171,7 @@ fn missing_name_is_reported_only_while_its_host_runs() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs several loopback addresses")]
 async fn crash_is_seen_without_dns_and_moved_host_is_found_without_periodic_refresh() {
     let old_socket = TcpSocket::new_v4().unwrap();
     old_socket.bind("127.0.55.1:0".parse().unwrap()).unwrap();

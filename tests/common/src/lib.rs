@@ -14,3 +14,5 @@ pub mod node;
 pub mod cluster;
 pub mod outage;
 pub mod foreground;
+#[cfg(target_os = "linux")]
+pub mod failing_syncs;

@@ -200,6 +200,7 @@ async fn send_fetch(client: &mut Client, id: i32, offset: i64) {
 
 /// A proxy between broker and controller may end, too, and refuse connections to a port that it passes on.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs several loopback addresses")]
 async fn proxy_exit_is_not_a_broker_crash() {
     let broker = Broker { host: "127.0.0.2", ..Broker::bind(1).await };
     let server = start_controller(Settings::default(), &[&broker]).await;

@@ -17,9 +17,11 @@ mod advice;
 mod checks;
 mod outages;
 mod remedies;
+#[cfg(tokio_unstable)]
 mod remedy_tests;
 mod plan;
 mod procedures;
+#[cfg(tokio_unstable)]
 mod regressions;
 mod observed_state;
 
@@ -222,11 +224,13 @@ impl Operator<'_> {
     }
 }
 
+#[cfg(tokio_unstable)]
 #[test]
 fn random_operations_violate_no_check() {
     search(" --operator", Plan::random);
 }
 
+#[cfg(tokio_unstable)]
 #[test]
 #[ignore = "it is a long simulation"]
 fn following_the_status_repairs_random_outages() {

@@ -43,6 +43,7 @@ impl SearchedSchedule for Schedule {
     }
 }
 
+#[cfg(tokio_unstable)]
 #[test]
 #[ignore = "it is a long simulation"]
 fn random_schedules_violate_no_check() {
@@ -117,6 +118,7 @@ pub(super) fn search<S: SearchedSchedule>(option: &str, draw: fn(u64) -> S) {
     assert_eq!(failed_seeds, [0; 0], "these seeds fail");
 }
 
+#[cfg(tokio_unstable)]
 #[test]
 #[ignore = "it is a long simulation"]
 fn schedule_of_broker_faults_violates_no_check() {
@@ -172,6 +174,7 @@ fn process_cpu_time() -> Option<Duration> {
     Some(Duration::from_millis(10 * ticks.filter_map(|it| it.parse::<u64>().ok()).sum::<u64>()))
 }
 
+#[cfg(tokio_unstable)]
 #[test]
 #[ignore = "it is a long simulation"]
 fn seed_gives_the_same_bytes_every_time() {

@@ -9,9 +9,18 @@
 //! | what goes wrong | `faults`, `schedule` |
 //! | what must hold | `safety`, `availability`, `hidden_problems`, and the files of `workload` |
 //! | tests | `search` (random schedules), `regressions` (stored ones), `calibration`, `scenarios` (chosen cases) |
+//!
+//! A run is repeatable only with the flag `tokio_unstable` of `.cargo/config.toml`. A developer's own `RUSTFLAGS` replace that flag,
+//! so the tests are left out without it.
+
+#![cfg_attr(
+    not(tokio_unstable),
+    allow(dead_code, unused_imports, reason = "the tests are left out")
+)]
 
 mod availability;
 mod brokers;
+#[cfg(tokio_unstable)]
 mod calibration;
 mod clients;
 mod clones;
@@ -23,8 +32,10 @@ mod hosts;
 mod network;
 pub(crate) mod operator;
 mod process;
+#[cfg(tokio_unstable)]
 mod regressions;
 mod safety;
+#[cfg(tokio_unstable)]
 pub(crate) mod scenarios;
 mod schedule;
 mod search;
