@@ -38,6 +38,7 @@ mod status;
 mod worker_threads;
 mod strays;
 mod tail;
+mod text_table;
 mod take_over;
 mod cluster_args;
 mod parse_arguments;

@@ -75,6 +75,19 @@ pub(crate) fn rename_file(from: &Path, to: &Path) -> Result<()> {
         .with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))
 }
 
+/// Renames a file or a directory, and syncs the parents of both names.
+pub(crate) fn rename_durably(from: &Path, to: &Path) -> Result<()> {
+    let rename = || -> io::Result<()> {
+        fs::rename(from, to)?;
+        sync_parent(to)?;
+        if from.parent() != to.parent() {
+            sync_parent(from)?;
+        }
+        Ok(())
+    };
+    rename().with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))
+}
+
 /// Writes a file atomically and durably: after a crash it is complete or missing.
 pub fn write_durably(path: &Path, bytes: &[u8]) -> Result<()> {
     let write = || -> io::Result<()> {

@@ -5,6 +5,7 @@
 
 mod addresses;
 mod durations;
+pub(crate) mod host_names;
 mod rates;
 mod times;
 

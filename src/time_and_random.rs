@@ -1,6 +1,8 @@
 //! Time and random numbers. Other modules get both from here, and never from the operating system (`clippy.toml`
 //! enforces it).
 
+pub(crate) mod log_rate_limit;
+
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Instant, UNIX_EPOCH};

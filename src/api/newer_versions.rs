@@ -7,8 +7,7 @@
 //! that expect another one. A controller does not compare them, and clients often reach YAKt through a host
 //! name that stands for all its nodes.
 //!
-//! This file is unnecessary with a release of kafka-protocol that is generated from schemas with BrokerHeartbeat 2,
-//! AddRaftVoter 1 and ApiVersions 5.
+//! A later release of kafka-protocol cannot replace this file: released programs need the version that `Cargo.toml` names.
 
 use bytes::{Bytes, BytesMut};
 

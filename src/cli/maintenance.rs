@@ -9,6 +9,7 @@ use super::backup::parse_bounded_duration;
 use super::cluster_args::ClusterArgs;
 use super::list_entries::parse_number_entry;
 use super::stdout_lines::{StdoutClosed, escape_strings};
+use super::text_table::format_table;
 use super::waiting::TimeLimit;
 use super::{block_on, print_line, print_to_stderr};
 use crate::admin::send_to_leader::send_operation;
@@ -184,14 +185,8 @@ fn format_stop_report(report: &StopReport, lists_all: bool) -> String {
     }
     let has_more_listed = rows.len() < report.partitions.len();
     let header = ["Partition", "Replicas", "In sync", "Remaining", "Minimum", "Would be"];
-    let table: Vec<_> = [header.map(str::to_owned)].into_iter().chain(rows).collect();
-    let widths: [usize; 6] =
-        std::array::from_fn(|column| table.iter().map(|row| row[column].len()).max().unwrap_or(0));
     lines.push(String::new());
-    for row in &table {
-        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
-        lines.push(cells.collect::<Vec<_>>().join("  ").trim_end().to_owned());
-    }
+    lines.extend(format_table(header, rows));
     let hint = if has_more_listed { ": use --all" } else { "" };
     lines.extend((omitted_count > 0).then(|| format!("and {omitted_count} more{hint}")));
     lines.join("\n")

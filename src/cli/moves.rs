@@ -1,6 +1,6 @@
 //! `yakt decommission`, `yakt rebalance`, `yakt replication-factor` and `yakt moves`.
 
-pub(super) mod report_text;
+mod report_text;
 mod wait;
 
 use std::process::ExitCode;

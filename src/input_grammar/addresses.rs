@@ -1,6 +1,6 @@
 //! Addresses of nodes, as they stand in configuration files, in output, and in a browser's address bar.
 
-use crate::settings::listeners::host_port;
+use super::host_names::host_port;
 use crate::text_normalization::{list, trim};
 
 /// An address of a node.

@@ -3,18 +3,18 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::net::Ipv6Addr;
 
 use crate::ids::{BrokerId, ENDPOINTS_MAX, Endpoint, SECURITY_PROTOCOLS as PROTOCOLS, is_loopback};
+use crate::input_grammar::host_names::{NAME_BYTES_MAX, is_host, is_ipv6};
 use crate::text_normalization::{self, list};
+
+pub use crate::input_grammar::host_names::host_port;
 
 /// Security protocol by listener name, both in upper case.
 pub type ProtocolMap = BTreeMap<String, String>;
 
 /// The default protocol of a listener.
 const PLAINTEXT: &str = PROTOCOLS[0];
-/// Longest host name in DNS, also used for listener names, in bytes.
-const NAME_BYTES_MAX: usize = 255;
 /// Most voters of a new quorum.
 pub const VOTERS_MAX: usize = 100;
 
@@ -209,29 +209,6 @@ fn parse_endpoint(entry: &str) -> Result<Endpoint, String> {
         return Err(format_error());
     }
     Ok(Endpoint { name, host, port })
-}
-
-/// Splits `host:port`, `[v6]:port` or, as in Kafka, `v6:port`. The host can be empty, and is returned without
-/// brackets.
-pub fn host_port(text: &str) -> Option<(String, u16)> {
-    let (host, port) = text.rsplit_once(':')?;
-    let host = match host.strip_prefix('[') {
-        Some(after_bracket) => after_bracket.strip_suffix(']').filter(|host| host.contains(':'))?,
-        None if host.contains(':') => Some(host).filter(|host| is_ipv6(host))?,
-        None => host,
-    };
-    let port = port.parse().ok()?;
-    is_host(host).then(|| (host.to_owned(), port))
-}
-
-fn is_host(text: &str) -> bool {
-    let is_host_char = |ch: char| ch.is_ascii_alphanumeric() || "-%._:".contains(ch);
-    text.len() <= NAME_BYTES_MAX && text.chars().all(is_host_char)
-}
-
-/// Whether this is an IPv6 address, possibly with an interface: `fe80::1%eth0`.
-fn is_ipv6(host: &str) -> bool {
-    host.split('%').next().is_some_and(|address| address.parse::<Ipv6Addr>().is_ok())
 }
 
 /// The host under which a node is advertised, from this text. It must be a host name or an address only,

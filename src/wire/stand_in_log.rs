@@ -1,7 +1,6 @@
 //! Warns of producers and consumers that come to this controller in place of a stand-in broker. Their
 //! error sends them to the same address again, so they retry until their timeout and print nothing.
 
-use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use kafka_protocol::error::ResponseError;
@@ -13,14 +12,14 @@ use crate::ids::ApiKey;
 use crate::locks::lock;
 use crate::rules::Caller;
 use crate::rules::stand_in_brokers::controller_at_address;
-use crate::time_and_random::Ticks;
+use crate::time_and_random::log_rate_limit::LogRateLimit;
 
 /// The shortest time between two warnings about the same kind of client.
 const WARNING_INTERVAL_MS: i64 = 60_000;
 
 /// The time of the last warning about each kind of client.
 #[derive(Default)]
-pub(super) struct StandInLog(Mutex<BTreeMap<&'static str, Ticks>>);
+pub(super) struct StandInLog(Mutex<LogRateLimit<&'static str, WARNING_INTERVAL_MS>>);
 
 impl StandInLog {
     /// Warns if this request is for records, and a broker with a controller's address leads partitions.
@@ -33,8 +32,8 @@ impl StandInLog {
     ) {
         let Some(client) = client_kind(api_key, outcome) else { return };
         let now = context.clock.ticks();
-        let mut warned_at = lock(&self.0);
-        if warned_at.get(client).is_some_and(|time| now.ms_since(*time) < WARNING_INTERVAL_MS) {
+        let mut rate_limit = lock(&self.0);
+        if !rate_limit.is_due(&client, now) {
             return;
         }
         let state = context.published.borrow().clone();
@@ -43,7 +42,7 @@ impl StandInLog {
             controller_at_address(&view, broker).is_some() && image.leader_count(broker.id) > 0
         });
         if let Some(broker) = stand_in {
-            warned_at.insert(client, now);
+            rate_limit.add_events(client, 1, now);
             let (id, host) = (broker.id.0, &caller.host);
             tracing::warn!(
                 "broker {id} stores no records, because it is registered with a controller's address. A {client} at \

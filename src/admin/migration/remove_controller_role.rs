@@ -10,7 +10,7 @@
 //! the next call finishes them.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -24,7 +24,7 @@ use crate::client::log_fetcher::{FetchedNext, LeaderConnection, fetch_log};
 use crate::client::quorum_description;
 use crate::feed::snapshot_file;
 use crate::feed::snapshot_file::SnapshotHeader;
-use crate::files::write_durably;
+use crate::files::{rename_durably, write_durably};
 use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
 use crate::ids::Voter;
 use crate::image::Image;
@@ -173,16 +173,4 @@ fn open_stopped_server(file: &Path) -> Result<(BrokerLogDirs, PathBuf)> {
         _ => {}
     }
     Ok((server, folder))
-}
-
-/// Renames a folder and syncs the parents of both names.
-fn rename_durably(from: &Path, to: &Path) -> Result<()> {
-    let parents = [from, to].map(|path| path.parent().unwrap_or(path).to_owned());
-    let rename_result = fs::rename(from, to).and_then(|()| {
-        parents
-            .iter()
-            .filter(|parent| parent.exists())
-            .try_for_each(|parent| File::open(parent)?.sync_all())
-    });
-    rename_result.with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))
 }

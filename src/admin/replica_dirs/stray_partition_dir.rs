@@ -15,7 +15,7 @@ use anyhow::{Context, Result, ensure};
 use super::replica_dir_on_disk::{
     list_segments, log_size_bytes, parse_replica_dir_name, read_topic_id, write_topic_id,
 };
-use crate::files::{read_small_text, sync_directory};
+use crate::files::{read_small_text, rename_durably, sync_directory};
 use crate::ids::{Epoch, Millis, Offset, PartitionIndex, TopicId, Uuid};
 
 /// The end of a stray replica's name.
@@ -95,14 +95,14 @@ impl StrayReplica {
     /// Gives the directory its original name.
     pub fn restore(&self) -> Result<()> {
         self.remove_last_index()?;
-        rename_durably(&self.directory, &self.original_path())
+        rename_to_free_name(&self.directory, &self.original_path())
     }
 
     /// Makes it a replica of another topic.
     pub fn restore_as(&self, topic: &str, topic_id: TopicId) -> Result<()> {
         self.remove_last_index()?;
         write_topic_id(&self.directory, topic_id)?;
-        rename_durably(&self.directory, &self.path_for_topic(topic))
+        rename_to_free_name(&self.directory, &self.path_for_topic(topic))
     }
 
     /// Makes the broker rebuild the indexes of the last segment, which it does if the offset index is missing
@@ -142,13 +142,13 @@ impl StrayReplica {
             return Ok(self.clone());
         };
         let directory = self.directory.with_file_name(format!("{unique}{STRAY}"));
-        rename_durably(&self.directory, &directory)?;
+        rename_to_free_name(&self.directory, &directory)?;
         Ok(Self { directory, kind: StrayKind::Renamed, ..self.clone() })
     }
 
     /// Undoes [`Self::restore`].
     pub fn rename_back(&self) -> Result<()> {
-        rename_durably(&self.original_path(), &self.directory)
+        rename_to_free_name(&self.original_path(), &self.directory)
     }
 }
 
@@ -156,20 +156,16 @@ impl StrayReplica {
 pub fn set_aside(directory: &Path, unique: Uuid) -> Result<()> {
     let name = directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let stray = format!("{name}.{}{STRAY}", unique.simple());
-    rename_durably(directory, &directory.with_file_name(stray))
+    rename_to_free_name(directory, &directory.with_file_name(stray))
 }
 
 /// Renames a directory and syncs that to disk. It never replaces another one.
-fn rename_durably(from: &Path, to: &Path) -> Result<()> {
+fn rename_to_free_name(from: &Path, to: &Path) -> Result<()> {
     if from == to {
         return Ok(());
     }
     ensure!(!to.exists(), "{} already exists", to.display());
-    let rename = || -> io::Result<()> {
-        fs::rename(from, to)?;
-        fs::File::open(to.parent().unwrap_or(to))?.sync_all()
-    };
-    rename().with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))
+    rename_durably(from, to)
 }
 
 /// Topic, partition and kind of the replica in a directory of this name.

@@ -1,6 +1,7 @@
 //! A report of moves as text.
 
 use crate::api::yakt_only::MovesAction;
+use crate::cli::text_table::format_table;
 use crate::rules::moves::report::{
     BrokerMoves, MoveState, MovesReport, PartitionMove, count_text, size_text,
 };
@@ -182,21 +183,6 @@ fn partition_row(partition: &PartitionMove) -> [String; 6] {
 
 fn format_optional_size(bytes: Option<u64>) -> String {
     bytes.map_or_else(|| "unknown".to_owned(), size_text)
-}
-
-pub(in crate::cli) fn format_table<const N: usize>(
-    header: [&str; N],
-    rows: impl Iterator<Item = [String; N]>,
-) -> Vec<String> {
-    let rows: Vec<_> = [header.map(str::to_owned)].into_iter().chain(rows).collect();
-    let width =
-        |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
-    let widths: [usize; N] = std::array::from_fn(width);
-    let line = |row: &[String; N]| {
-        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-    };
-    rows.iter().map(line).collect()
 }
 
 #[cfg(test)]

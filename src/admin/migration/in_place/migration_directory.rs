@@ -14,14 +14,14 @@
 //! From the seal to the last step neither controller starts: Kafka's because of the guard (`format/kafka_start_guard.rs`),
 //! YAKt because of the seal.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
 use super::stages::{MigrationStage, MigrationTarget};
-use crate::files::{create_directory, sync_tree, write_durably};
+use crate::files::{create_directory, rename_durably, sync_tree, write_durably};
 use crate::format::bootstrap_checkpoint::{BOOTSTRAP_FILE, LOG_DIRECTORY};
 use crate::format::{kafka_start_guard, meta_properties};
 use crate::ids::Millis;
@@ -127,7 +127,7 @@ impl MigrationDirectory {
     fn sync_and_rename(&self, from: &str, to: &str) -> Result<()> {
         let from = self.subfolder_path(from);
         sync_tree(&from)?;
-        rename_durably(&from, &self.subfolder_path(to))
+        move_durably(&from, &self.subfolder_path(to))
     }
 
     /// Replaces the files, if that was decided. Returns the folder with the old ones.
@@ -147,7 +147,7 @@ impl MigrationDirectory {
         let archive = names.map(|name| replaced_folder.join(name)).find(|path| !path.exists());
         let archive = archive
             .with_context(|| format!("{} has too many folders", replaced_folder.display()))?;
-        rename_durably(&self.path.join(MIGRATION), &archive)?;
+        move_durably(&self.path.join(MIGRATION), &archive)?;
         Ok(Some(archive.join(OLD)))
     }
 
@@ -160,9 +160,9 @@ impl MigrationDirectory {
             (self.subfolder_path(INCOMING), self.path.clone())
         };
         match log_files(&from)?.first() {
-            Some(name) => rename_durably(&from.join(name), &to.join(name))?,
+            Some(name) => move_durably(&from.join(name), &to.join(name))?,
             None if is_clearing => {
-                rename_durably(&self.subfolder_path(READY), &self.subfolder_path(INCOMING))?
+                move_durably(&self.subfolder_path(READY), &self.subfolder_path(INCOMING))?
             }
             None => return Ok(false),
         }
@@ -193,13 +193,9 @@ fn log_files(directory: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Renames durably, and creates the parent of the new name.
-fn rename_durably(from: &Path, to: &Path) -> Result<()> {
+fn move_durably(from: &Path, to: &Path) -> Result<()> {
     to.parent().map(create_directory).transpose()?;
-    let rename_result = fs::rename(from, to).and_then(|()| {
-        let mut parents = [to, from].into_iter().filter_map(Path::parent);
-        parents.try_for_each(|parent| File::open(parent)?.sync_all())
-    });
-    rename_result.with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))
+    rename_durably(from, to)
 }
 
 fn remove_folder(folder: &Path) -> Result<()> {
