@@ -10,6 +10,7 @@
 pub mod batch;
 pub mod control;
 pub(crate) mod current;
+pub(crate) mod special_meanings;
 
 mod field_codec;
 mod record_macros;

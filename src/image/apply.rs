@@ -8,6 +8,7 @@ use crate::records::DecodeError;
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
 use crate::records::current::{MetadataRecord, ProducerIdsRecord};
+use crate::records::special_meanings::QuorumTransfer;
 
 use super::changes_since::DeletedObject;
 use super::cluster::BrokerRegistration;
@@ -79,14 +80,11 @@ impl Image {
             self.advance_end_offset(Stamp { offset, time });
             self.apply_control_record(record);
         }
-        match records {
-            // Only the last batch before a migration to Kafka has two voter sets: the old voters, the leader
-            // first, and the new ones.
-            [ControlRecord::KRaftVoters(old_voters), ControlRecord::KRaftVoters(_)] => {
-                self.features.migrated_to_kafka_by = old_voters.first().map(|leader| leader.id);
-            }
-            [ControlRecord::LeaderChange { .. }, ..] => self.features.migrated_to_kafka_by = None,
-            _ => {}
+        if let Some(transfer) = QuorumTransfer::of(records) {
+            self.features.migrated_to_kafka_by =
+                transfer.old_voters.first().map(|leader| leader.id);
+        } else if let [ControlRecord::LeaderChange { .. }, ..] = records {
+            self.features.migrated_to_kafka_by = None;
         }
         self.last_epoch = epoch;
         Ok(())
@@ -99,8 +97,9 @@ impl Image {
         stamp: Stamp,
     ) -> Result<(), ApplyError> {
         self.advance_end_offset(stamp);
-        // In a log, producer ids without a broker end the records of a recovery (`rules/epoch_jump.rs`).
-        if matches!(record, MetadataRecord::ProducerIds(record) if record.broker_id.0 < 0) {
+        let ends_recovery =
+            matches!(record, MetadataRecord::ProducerIds(ids) if ids.is_without_broker());
+        if ends_recovery {
             self.timeline_breaks.on_recovery(stamp);
         }
         self.apply_change(record, stamp)

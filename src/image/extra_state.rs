@@ -182,7 +182,7 @@ impl ExtraState {
         stamp: Stamp,
     ) {
         // In snapshots the record has no broker.
-        if record.broker_id.0 < 0 {
+        if record.is_without_broker() {
             return;
         }
         let next_id = record.next_producer_id;

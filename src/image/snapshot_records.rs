@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use crate::ids::{BrokerId, ConfigResource, Epoch, Offset, Stamp};
+use crate::ids::{ConfigResource, Epoch, Offset, Stamp};
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
 use crate::records::current::{
@@ -111,8 +111,7 @@ impl SnapshotItem<'_> {
             .into(),
             // The owner of the last block is not part of the state; Kafka writes no broker either.
             Self::ProducerIds(next_producer_id, _) => {
-                ProducerIdsRecord { broker_id: BrokerId(-1), broker_epoch: -1, next_producer_id }
-                    .into()
+                ProducerIdsRecord::without_broker(next_producer_id).into()
             }
             Self::Acl(acl) => acl.value.clone().into(),
             Self::Credential(credential) => credential.value.clone().into(),

@@ -6,7 +6,7 @@
 //! (`LeaderEpochFileCache`), and its followers truncate theirs as well. A block of producer ids that is allocated twice
 //! makes brokers confuse the records of two producers (4.3.1).
 
-use crate::ids::{BrokerId, Epoch};
+use crate::ids::Epoch;
 use crate::image::Image;
 use crate::records::current::{MetadataRecord, ProducerIdsRecord};
 
@@ -27,9 +27,7 @@ pub(crate) fn raise_epochs(image: &Image) -> impl Iterator<Item = MetadataRecord
     });
     let current_next_id = image.next_producer_id().unwrap_or(0);
     let next_producer_id = current_next_id.saturating_add(PRODUCER_ID_INCREMENT);
-    // As in a snapshot: without a broker.
-    let ids = ProducerIdsRecord { broker_id: BrokerId(-1), broker_epoch: -1, next_producer_id };
-    partitions.chain([ids.into()])
+    partitions.chain([ProducerIdsRecord::without_broker(next_producer_id).into()])
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use crate::controller::{BackgroundTask, QuorumEvent, RecordOrigin};
 use crate::ids::{BrokerId, Epoch, Voter};
 use crate::image::Image;
 use crate::records::control::ControlRecord;
+use crate::records::special_meanings::QuorumTransfer;
 use crate::refusal::{self, Refusal};
 use crate::rules::{LeaderSoftState, activation_records};
 
@@ -174,9 +175,8 @@ impl ActiveController<'_> {
     ) -> Result<(), Refusal> {
         let mut old_voters = self.node.quorum.voters.to_vec();
         old_voters.sort_by_key(|voter| voter.id != self.node.settings.node_id);
-        let records =
-            [ControlRecord::KRaftVoters(old_voters), ControlRecord::KRaftVoters(new_controllers)];
-        self.propose_control_records(&records);
+        let transfer = QuorumTransfer { old_voters: &old_voters, new_voters: &new_controllers };
+        self.propose_control_records(&transfer.to_records());
         let is_proposed = is_migrated_to_kafka(&self.leader.ahead_image);
         self.begin_resync();
         if is_proposed { Ok(()) } else { Err(refusal::internal()) }

@@ -11,6 +11,7 @@ use crate::ids::{Millis, Offset, Stamp};
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
 use crate::records::current::MetadataRecord;
+use crate::records::special_meanings::QuorumTransfer;
 use crate::rules::stored_features::is_relocation;
 
 /// The reason of a new leader epoch if the leader before it is not known.
@@ -185,9 +186,7 @@ pub(super) fn change_reason(
             {
                 "cluster created"
             }
-            [ControlRecord::KRaftVoters(_), ControlRecord::KRaftVoters(_)] => {
-                "migration to Kafka's controllers"
-            }
+            _ if QuorumTransfer::of(control).is_some() => "migration to Kafka's controllers",
             [] | [ControlRecord::LeaderChange { .. }, ..] => ELECTION,
             _ => "voters or their addresses changed",
         },
