@@ -158,7 +158,8 @@ mod tests {
     fn help_mentions_only_options_of_its_command() {
         let mut parser = command_line_parser();
         parser.build();
-        for command in parser.get_subcommands_mut() {
+        // `yakt help` lists all commands.
+        for command in parser.get_subcommands_mut().filter(|it| it.get_name() != "help") {
             let help = command.render_long_help().to_string();
             let words = help.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-');
             for name in words.filter_map(|word| word.strip_prefix("--")) {
