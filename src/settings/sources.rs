@@ -161,9 +161,10 @@ fn check_roles(file: Option<&Path>, properties: &BTreeMap<String, String>) -> an
     match (has_role("broker"), has_role("controller"), file) {
         (false, ..) => Ok(()),
         (true, true, Some(file)) => bail!(
-            "process.roles={roles}: YAKt is only the controller. `yakt split {}` writes one file \
-             for it and one for the broker, which needs another node.id",
-            crate::text_escaping::quote_shell_argument(file.display())
+            "process.roles={roles}: YAKt is only the controller. `yakt split {file}` writes one file \
+             for it and one for the broker, which needs another node.id. To keep the server as it is, and \
+             get YAKt's console and history for it while it runs, use `yakt observe {file}`",
+            file = crate::text_escaping::quote_shell_argument(file.display())
         ),
         (true, true, None) => bail!(
             "process.roles={roles}: YAKt is only the controller. Set process.roles=controller, and \

@@ -180,7 +180,9 @@ fn combined_mode_file_must_be_split() {
         advertised.listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:19093\nlog.dirs=logs\n";
     write_file(path, "server.properties", combined_config);
     let expected = "process.roles=broker,controller: YAKt is only the controller. `yakt split \
-     server.properties` writes one file for it and one for the broker, which needs another node.id";
+     server.properties` writes one file for it and one for the broker, which needs another node.id. \
+     To keep the server as it is, and get YAKt's console and history for it while it runs, use \
+     `yakt observe server.properties`";
     assert_refused(path, &["run", "server.properties"], expected);
     let stdout = successful_stdout(
         yakt_command(path, &["split", "server.properties"]).output().expect("yakt runs"),

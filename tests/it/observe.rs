@@ -456,6 +456,36 @@ async fn unknown_record_version_and_lost_records_stop_the_following() {
 }
 
 #[tokio::test]
+async fn refusal_of_a_combined_file_names_an_observer_that_works() {
+    let setup = Setup::new();
+    let (root, address) = (setup.root.path(), &setup.quorum.addresses[0]);
+    let file = format!(
+        "process.roles=broker,controller\nnode.id=1\ncontroller.quorum.bootstrap.servers={address}\n\
+         listeners=PLAINTEXT://:9092,CONTROLLER://{address}\ncontroller.listener.names=CONTROLLER\n\
+         log.dirs=kraft-combined-logs\n"
+    );
+    fs::write(setup.path("server.properties"), &file).unwrap();
+    let refusal = yakt_command(root, &["run", "server.properties"]).output().unwrap();
+    let refusal = String::from_utf8(refusal.stderr).unwrap();
+    let advice = refusal.rsplit('`').nth(1).unwrap();
+    assert_eq!(advice, "yakt observe server.properties");
+
+    let mut command = yakt_command(root, &advice.split(' ').skip(1).collect::<Vec<_>>());
+    command.args(["--override", &format!("yakt.http.listeners=http://{}", setup.http)]);
+    let mut observer = Process::spawn_with_log(&mut command, &setup.path("observe.out")).unwrap();
+    wait_for_output(&mut observer, "Ready: ").await;
+    setup.quorum.commit(&topic("payments"));
+    wait_until("the new topic", async || setup.topics("").await == ["orders", "payments"]).await;
+    let deltas = setup.get("/v1/deltas?kinds=topic").await;
+    assert_eq!(deltas["changes"][1]["key"], "payments", "{deltas}");
+    let history = setup.get("/v1/audit?action=topic.create&topic=payments").await;
+    assert_eq!(history["entries"].as_array().unwrap().len(), 1, "{history}");
+
+    assert_eq!(fs::read_to_string(setup.path("server.properties")).unwrap(), file);
+    assert!(!setup.path("kraft-combined-logs").exists());
+}
+
+#[tokio::test]
 async fn wrong_directories_clusters_and_permissions_are_refused() {
     let setup = Setup::new();
     fs::create_dir(setup.path("broker")).unwrap();

@@ -125,7 +125,9 @@ fn broker_role_is_rejected_with_a_hint() {
     assert_rejected(
         &CONTROLLER_CONFIG.replace("roles=controller", "roles=broker,controller"),
         "process.roles=broker,controller: YAKt is only the controller. `yakt split \
-         server.properties` writes one file for it and one for the broker, which needs another node.id",
+         server.properties` writes one file for it and one for the broker, which needs another node.id. \
+         To keep the server as it is, and get YAKt's console and history for it while it runs, use \
+         `yakt observe server.properties`",
     );
     assert_rejected(
         &CONTROLLER_CONFIG.replace("roles=controller", "roles=broker"),
