@@ -12,8 +12,8 @@ from confluent_kafka.admin import ResourceType
 from playwright.sync_api import Page
 
 FOLDER = compat.parent / "target" / "console"
-#: The picture that `docs` has a copy of.
-MANUAL_PICTURE = "console-overview.png"
+#: The picture of the README and the manual.
+MANUAL_PICTURE = compat.parent / "docs" / "console-overview.png"
 #: Longer screens are cut off.
 HEIGHT_MAX = 1600
 
@@ -114,23 +114,24 @@ def photograph_for_the_manual(camera: Camera, cluster: ConsoleCluster) -> None:
     camera.page.emulate_media(color_scheme="light")
     show(camera.page, cluster.root())
     camera.page.get_by_role("slider").wait_for()
-    camera.page.screenshot(path=FOLDER / MANUAL_PICTURE, animations="disabled")
+    camera.page.screenshot(path=MANUAL_PICTURE, animations="disabled")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/suites/console pictures")
     parser.add_argument("--only", default="")
-    only = parser.parse_args().only
+    parser.add_argument("--write", action="store_true")
+    arguments = parser.parse_args()
+    all_series = {photograph: "staging", photograph_moves: "staging"}
+    if arguments.write:
+        all_series = {photograph_for_the_manual: "production"}
     FOLDER.mkdir(parents=True, exist_ok=True)
     with chromium() as browser:
         page = browser.new_context(timezone_id="Europe/Berlin").new_page()
-        all_series = {photograph: "staging", photograph_moves: "staging"} if only != MANUAL_PICTURE else {}
-        if re.search(only, MANUAL_PICTURE):
-            all_series[photograph_for_the_manual] = "production"
         for series, name in all_series.items():
             with TemporaryDirectory() as folder, ConsoleCluster(Path(folder), name=name) as cluster:
-                series(Camera(page, cluster, only), cluster)
-    print(f"{len(list(FOLDER.glob('*.png')))} pictures are in {FOLDER}")
+                series(Camera(page, cluster, arguments.only), cluster)
+    print(f"Wrote {MANUAL_PICTURE}" if arguments.write else f"{len(list(FOLDER.glob('*.png')))} pictures are in {FOLDER}")
 
 
 if __name__ == "__main__":
