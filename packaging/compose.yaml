@@ -1,4 +1,4 @@
-# Three YAKt controllers and one Apache Kafka broker, for a trial on one host. The README has the commands.
+# Three YAKt controllers and one Apache Kafka broker, for a trial on one host. docs/install.md has the commands.
 # tests/system/manual/check_compose.py runs these variables without containers. The file was not run under Docker.
 name: yakt
 

@@ -9,7 +9,7 @@
 //! | `plan` | the options, and the size of each load |
 //! | `stages` | one file for each stage; which subjects run it, and how often |
 //! | `figures` `results` | the figures; their values, which are kept in `target/bench` |
-//! | `report` `write_docs` | the values as Markdown; `--write` |
+//! | `report` `chart` `write_docs` | the values as Markdown; the main ones as SVG; `--write` |
 //! | `warm_up` | when a controller counts as warm |
 //! | `process` | statistics of processes and of the machine, from Linux |
 //! | `fake_brokers` | simulated brokers that register and send heartbeats |
@@ -28,6 +28,7 @@
 mod broker_fleet;
 mod canary;
 mod catch_up;
+mod chart;
 mod idle_and_hostile_clients;
 mod figures;
 mod fake_brokers;

@@ -28,9 +28,12 @@ pub(crate) struct Plan {
     /// Measure each of YAKt's stages so many times, instead of the main figures three times and the others once.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=20))]
     runs: Option<u32>,
-    /// Write the kept results of all stages into benches/RESULTS.md, the manual and README.md.
+    /// Write the kept results of all stages into benches/RESULTS.md, the manual and the chart of README.md.
     #[arg(long)]
     write: bool,
+    /// Measure nothing, and only draw that chart again from benches/RESULTS.md.
+    #[arg(long, conflicts_with_all = ["only", "runs", "write", "report"])]
+    chart: bool,
     /// Measure nothing, and use the kept results.
     #[arg(long, conflicts_with_all = ["only", "runs"])]
     report: bool,
@@ -154,6 +157,9 @@ const QUICK: Workload = Workload {
 impl Plan {
     /// Measures, keeps the results, and prints or writes them.
     pub(crate) async fn execute(self) -> Result<()> {
+        if self.chart {
+            return write_docs::write_chart();
+        }
         let binary = self.yakt.clone().or_else(|| std::env::var_os("YAKT").map(PathBuf::from));
         let binary = binary.unwrap_or_else(|| env!("CARGO_BIN_EXE_yakt").into());
         let bytes = std::fs::read(&binary).with_context(|| binary.display().to_string())?;

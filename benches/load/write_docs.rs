@@ -1,4 +1,4 @@
-//! Writes the results of one run into `benches/RESULTS.md`, the manual and README.
+//! Writes the results of one run into `benches/RESULTS.md`, the manual, and the chart of the README.
 
 use std::path::{Path, PathBuf};
 
@@ -6,20 +6,23 @@ use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use testkit::cluster::Subject;
 
-use crate::figures;
 use crate::report::{self, format_number};
 use crate::results::{APACHE, Results};
 use crate::stages::{Stage, scale};
+use crate::{chart, figures};
 
 const RESULTS: &str = "benches/RESULTS.md";
 const BENCHMARKS: &str = "docs/benchmarks.md";
 const INSTALL: &str = "docs/install.md";
 const README: &str = "README.md";
+const CHART: &str = "docs/benchmarks.svg";
+
+/// The last row of the sizing table. The stage `fleet` has the published figures of larger clusters.
+const SIZING_PARTITIONS_MAX: usize = 1_000_000;
 
 /// The tables of figures: the page, the name in its marker, and the rows.
 #[rustfmt::skip]
 const TABLES: &[(&str, &str, &[&str])] = &[
-    (README, "figures", &["idle.rss", "failover.kill.p50", "crash.producer", "create.1.cold", "create.1.p50", "create.64"]),
     (BENCHMARKS, "writes", &["create.1.cold", "create.1.p50", "create.1.p99", "create.64", "three.1.p50", "three.64"]),
     (BENCHMARKS, "metadata", &[
         "metadata.one.rate", "metadata.one.cpu", "metadata.10k.rate", "metadata.10k.cpu", "metadata.100k.rate", "metadata.100k.cpu",
@@ -31,7 +34,7 @@ const TABLES: &[(&str, &str, &[&str])] = &[
         "failover.kill.p50", "failover.early.max", "failover.term.p50", "failover.lan.p50", "crash.producer", "fence.100k",
     ]),
     (BENCHMARKS, "size", &[
-        "idle.rss", "scale.1m.took", "scale.1m.rss", "scale.1m.disk", "scale.1m.restart",
+        "idle.rss", "scale.1m.took", "scale.1m.rss", "scale.1m.restart",
     ]),
     (BENCHMARKS, "streams", &[
         "stream.config.500.cpu", "stream.acl.500.cpu", "stream.isr.500.cpu", "stream.config.500.seen", "stream.config.500.missed",
@@ -81,6 +84,20 @@ impl Passage {
         }
     }
 
+    /// The alternative text of the chart.
+    fn chart_description(text: String) -> Self {
+        Self {
+            page_file: README,
+            start_marker: "![Chart of the main figures.\n".to_owned(),
+            end_marker: format!("]({CHART})"),
+            text,
+        }
+    }
+
+    fn write(&self) -> Result<()> {
+        Ok(std::fs::write(page_path(self.page_file), self.updated_page()?)?)
+    }
+
     /// The page with the new text of this passage.
     fn updated_page(&self) -> Result<String> {
         let Self { page_file: page, start_marker, end_marker, text } = self;
@@ -116,27 +133,29 @@ pub(crate) fn check_docs_writable(
         results.path().display(),
         missing_stages.join(",")
     );
+    Passage::chart_description(String::new()).updated_page()?;
     generated_passages(results).iter().try_for_each(|passage| passage.updated_page().map(drop))
 }
 
 /// Replaces all generated parts of the pages.
 pub(crate) fn write_pages(results: &Results) -> Result<()> {
-    for passage in generated_passages(results) {
-        std::fs::write(page_path(passage.page_file), passage.updated_page()?)?;
-    }
-    Ok(())
+    generated_passages(results).iter().try_for_each(Passage::write)?;
+    write_chart()
+}
+
+/// Draws the chart of the README from `benches/RESULTS.md`.
+pub(crate) fn write_chart() -> Result<()> {
+    let results = std::fs::read_to_string(page_path(RESULTS)).context(RESULTS)?;
+    std::fs::write(page_path(CHART), chart::draw_svg(&results)).context(CHART)?;
+    Passage::chart_description(chart::describe(&results)).write()
 }
 
 fn generated_passages(results: &Results) -> Vec<Passage> {
-    let million_mb = resident_mb(results, "1m");
-    let power_loss_mb = results.median(Subject::Yakt, "power_loss.1m.rss").ceil();
     let heartbeat_percent = results.median(Subject::Yakt, "beats.1k.cpu").ceil();
     let mut passages = vec![
         Passage::from_text_block(RESULTS, "results", &report::format_results(results)),
         Passage::from_text_block(BENCHMARKS, "host", &results.machine.description),
         Passage::from_text_block(INSTALL, "sizing", &sizing_table(results)),
-        Passage::value(README, "holds a million partitions in ", million_mb, " MB"),
-        Passage::value(README, "all brokers they take about [", power_loss_mb, " MB"),
         Passage::value(INSTALL, "1,000 idle brokers take ", heartbeat_percent, " %"),
     ];
     for (page, name, keys) in TABLES {
@@ -152,7 +171,9 @@ fn generated_passages(results: &Results) -> Vec<Passage> {
 
 fn sizing_table(results: &Results) -> String {
     let value = |size, name| results.median(Subject::Yakt, &format!("scale.{size}.{name}"));
-    let sizes = scale::SIZES.into_iter().filter(|(_, size)| value(*size, "rss").is_finite());
+    let sizes = scale::SIZES.into_iter().filter(|(partitions, size)| {
+        *partitions <= SIZING_PARTITIONS_MAX && value(*size, "rss").is_finite()
+    });
     let rows = sizes.map(|(partitions, size)| {
         vec![
             format_number(partitions as f64, 0),
@@ -160,19 +181,9 @@ fn sizing_table(results: &Results) -> String {
             // This is about twice the peak of the stage power-loss.
             format!("{} GB", (partitions as f64 / 1e6).ceil()),
             format!("{} MB", format_number(value(size, "disk").ceil(), 0)),
-            format!("{} s", format_number((value(size, "restart") * 10.0).ceil() / 10.0, 1)),
         ]
     });
-    report::markdown_table(
-        &[
-            "partitions",
-            "memory at rest",
-            "memory limit",
-            "data on disk",
-            "restart until the first write",
-        ],
-        rows,
-    )
+    report::markdown_table(&["partitions", "memory at rest", "memory limit", "data on disk"], rows)
 }
 
 /// The larger of the memory before and after a restart, rounded up to 5 MB.

@@ -1,6 +1,6 @@
 """The blocks of commands and files in a page of the manual, with the marks that say how they are tested.
 
-A mark is a comment in the line above a block:
+A mark is a comment in the line above a block. Those of the README stand in readme_marks.md.
 
     <!-- run: c1 c2 -->                 runs each command on c1 and then on c2, and compares what it prints
     <!-- run: c1 status 1 -->           the same for commands that end with another status than 0; 0,1 allows both
@@ -136,7 +136,7 @@ def read(page: Path) -> list[Block]:
                 blocks.append(block(page, begin + 1, *mark, text))
                 blocks[-1].margin = margin
             elif any(it.startswith("$ ") for it in text):
-                blocks.append(Block(page, begin + 1, "unmarked", [], "", text))
+                blocks.append(Block(page, begin + 1, "unmarked", [], "", text, margin))
             mark = None
         else:
             number += 1

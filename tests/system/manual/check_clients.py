@@ -22,8 +22,10 @@ def main() -> None:
         host = network.hosts["h1"]
         host.start("yakt")
         repeat_until_success(host, "curl -fs 127.0.0.1:5012/readyz")
-        for command in next(it for it in pages.steps(["README.md"]) if it.kind == "run in turn").commands():
-            host.shell(command.text).check_returncode()
+        # The first steps are the README's only list.
+        for block in (it for it in pages.steps(["README.md"]) if it.is_in_list):
+            for command in block.commands():
+                host.shell(command.text).check_returncode()
         attempts = host.inside(f"PATH={path} python3 {HERE}/topic_attempts.py 127.0.0.1:9093")
         status = subprocess.run(attempts, check=False).returncode
     finally:

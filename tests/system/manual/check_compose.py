@@ -1,4 +1,4 @@
-"""Validates packaging/compose.yaml with docker-compose, and runs its services and the README's commands without containers.
+"""Validates packaging/compose.yaml with docker-compose, and runs its services and the manual's commands without containers.
 
 Each service is a host of the examples, and gets the variables that `docker-compose config` prints. A controller runs the
 command of YAKt's image. The broker is configured and formatted by KafkaDockerWrapper, as in Apache's image.
@@ -73,8 +73,8 @@ def expect_success(host: Host, command: str) -> str:
     return done.stdout
 
 
-def follow_readme(hosts: dict[str, Host], services: dict[str, Service], version: str) -> None:
-    block = next(it for it in blocks.read(REPOSITORY / "README.md") if it.argument.endswith(Path(__file__).name))
+def follow_manual(hosts: dict[str, Host], services: dict[str, Service], version: str) -> None:
+    block = next(it for it in blocks.read(REPOSITORY / "docs/install.md") if it.argument.endswith(Path(__file__).name))
     for command in block.commands():
         if command.text == f"{COMPOSE}up -d":
             for name, service in services.items():
@@ -117,7 +117,7 @@ def main() -> None:
     folder = arguments.folder.resolve()
     network = Network(folder, list(services), install_programs(folder, arguments.yakt))
     try:
-        follow_readme(network.hosts, services, version)
+        follow_manual(network.hosts, services, version)
         check_records_and_console(network.hosts, services)
     finally:
         network.close()

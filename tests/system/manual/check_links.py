@@ -1,4 +1,5 @@
-"""Checks that every link between the Markdown files of the repository leads to a file, and to a heading or anchor in it."""
+"""Checks that every link between the Markdown files of the repository leads to a file, and to a heading or anchor in it,
+and that the index of the manual links to each of its pages."""
 
 import re
 import subprocess
@@ -6,6 +7,7 @@ import sys
 from pathlib import Path
 
 REPOSITORY = Path(__file__).parents[3]
+INDEX = "docs/README.md"
 LINK = re.compile(r"\]\((?!https?:|mailto:)([^)\s]+)\)")
 
 
@@ -27,6 +29,8 @@ def main() -> None:
     names = subprocess.check_output(["git", "ls-files", "*.md"], cwd=REPOSITORY, text=True).splitlines()
     links = [(name, link) for name in names for link in LINK.findall((REPOSITORY / name).read_text())]
     failures = [f"{name}: {link} does not exist" for name, link in links if not resolves(REPOSITORY / name, link)]
+    indexed = {f"docs/{link}" for name, link in links if name == INDEX} | {INDEX}
+    failures += [f"{INDEX} has no link to {name}" for name in names if name.startswith("docs/") and name not in indexed]
     for it in failures:
         print(it)
     print(f"{int(not failures)} passed, {len(failures)} failed")

@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 
 import blocks
+import readme
 
 REPOSITORY = Path(__file__).resolve().parents[3]
 MANUAL = REPOSITORY / "docs"
@@ -12,24 +13,29 @@ GENERATED = re.compile(r"<!-- (\w+: written by|end of) ")
 
 
 def names() -> list[str]:
-    return ["README.md", *sorted(it.name for it in MANUAL.glob("*.md"))]
+    """README.md is that of the repository. The manual's own is only an index."""
+    return ["README.md", *sorted(it.name for it in MANUAL.glob("*.md") if it.name != "README.md")]
 
 
 def path_of(name: str) -> Path:
     if name not in names():
         raise SystemExit(f"{name} is not a page of the manual")
-    return REPOSITORY / name if name == "README.md" else MANUAL / name
+    return readme.PAGE if name == "README.md" else MANUAL / name
+
+
+def blocks_of(name: str) -> list[blocks.Block]:
+    return readme.read() if name == "README.md" else blocks.read(path_of(name))
 
 
 def with_steps() -> list[str]:
     """The pages that have something to run."""
-    return [name for name in names() if any(it.hosts for it in blocks.read(path_of(name)))]
+    return [name for name in names() if any(it.hosts for it in blocks_of(name))]
 
 
 def continued_by(name: str) -> list[str]:
     """The pages that run before this one, in their order."""
     earlier: list[str] = []
-    while found := [it.argument for it in blocks.read(path_of(name)) if it.kind == "continues"]:
+    while found := [it.argument for it in blocks_of(name) if it.kind == "continues"]:
         name = found[0]
         if name in earlier:
             raise SystemExit(f"{name} continues itself")
@@ -42,7 +48,7 @@ def steps(wanted: list[str]) -> list[blocks.Block]:
     order = dict.fromkeys(it for name in wanted for it in [*continued_by(name), name])
     found: list[blocks.Block] = []
     for name in order:
-        for block in blocks.read(path_of(name)):
+        for block in blocks_of(name):
             if block.kind == "continued from here" and name != wanted[-1]:
                 break
             if block.kind == "steps of":
@@ -74,7 +80,7 @@ def wrong_marks(name: str) -> list[str]:
         for number, line in enumerate(lines, 1)
         if line.lstrip().startswith("<!--") and not blocks.MARK.match(line) and not GENERATED.search(line)
     ]
-    for block in blocks.read(page):
+    for block in blocks_of(name):
         if block.kind == "unmarked":
             found.append(f"{block.place}: {block.text[0]}: a mark is missing")
         elif block.kind == "not run" and not re.search(r"not\s+(tested|run)", visible_section(lines, block.line)):

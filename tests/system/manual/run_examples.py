@@ -10,6 +10,7 @@ from pathlib import Path
 
 import blocks
 import pages
+import readme
 from hosts import Host, Network, repeat_until_success, wait_until
 from programs import RECORDS, install_programs
 
@@ -236,6 +237,8 @@ def main() -> None:
     runs = [it.split(",") for it in ARGUMENTS.page] or [[it] for it in pages.with_steps()]
     checked = pages.names() if ARGUMENTS.all_marks or not ARGUMENTS.page else [it for run in runs for it in run]
     failures = [it for name in checked for it in pages.wrong_marks(name)]
+    if "README.md" in checked:
+        failures += readme.wrong_text()
     passed = 0
     for names in runs:
         begun = time.monotonic()
