@@ -47,7 +47,7 @@ class Replay(Cluster):
         self.kafka, self.closed = self.controller_addresses[NODE], free_address()
         self.brokers_up: list[frames.Broker] = []
         self.heartbeats = threading.Thread(target=self.send_heartbeats, daemon=True)
-        self.stopping = threading.Event()
+        self.stopping, self.has_sent_heartbeats = threading.Event(), threading.Event()
 
     def set_up(self) -> None:
         node = self.declare_controller(NODE, SETTINGS)
@@ -65,15 +65,18 @@ class Replay(Cluster):
             assert broker.register() == 0
             broker.unfence()
         create_objects(frames.Connection(self.kafka))
-        self.brokers_up.pop().heartbeat(want_fence=True)
+        self.brokers_up[-1].heartbeat(want_fence=True)
         self.heartbeats.start()
         # The list is some seconds old, and each broker has been fenced after its registration.
         until("the node has noticed the fencing", lambda: "offline_partitions" in str(self.http_json(NODE, "/readyz")))
+        until("the fenced broker has sent another heartbeat", self.has_sent_heartbeats.is_set)
 
     def send_heartbeats(self) -> None:
         while not self.stopping.wait(HEARTBEAT_SECONDS):
+            # The fenced broker goes on, because the remedies would change some seconds after its last heartbeat.
             for broker in self.brokers_up:
-                broker.heartbeat()
+                broker.heartbeat(want_fence=broker is self.brokers_up[-1])
+            self.has_sent_heartbeats.set()
 
     def fill_in(self, step: str) -> str:
         values = {"kafka": self.kafka, "http": self.http[NODE], "closed": self.closed, "cluster": self.id}
