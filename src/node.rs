@@ -353,19 +353,21 @@ fn start_controller(
         controller = controller.with_replica_logs(logs);
         quorum.fault().spawn_vital("the queries of replica logs", queries.run());
     }
+    let election_state = controller.election_state();
     quorum.fault().spawn_vital("the controller", controller.run());
     let epoch_raiser = raise_epoch_above_seen(
         quorum.clone(),
         fetch_server.observers().diverged_brokers().later_epoch(),
     );
     quorum.fault().spawn_vital("the epoch check", epoch_raiser);
-    let health = Arc::new(HealthMonitor::new(
+    let health = HealthMonitor::new(
         fetch_server.clone(),
         state_receiver.clone(),
         Arc::clone(settings),
         Arc::clone(&clock),
         Arc::clone(&metrics),
-    ));
+    );
+    let health = Arc::new(health.with_election_state(election_state));
     let quorum_api = QuorumApi {
         quorum: quorum.clone(),
         fetch_server: fetch_server.clone(),
@@ -447,7 +449,7 @@ fn start_background_tasks(
     let settings_check = ineffective_settings::watch_settings(
         state_receiver.clone(),
         Arc::clone(settings),
-        context.health.observations().findings.clone(),
+        Arc::clone(context.health.observations()),
     );
     quorum.fault().spawn_vital("the check of the settings", settings_check);
     let broker_check = unreached_leader::resign_if_unreached(quorum.clone(), context.clone());

@@ -102,7 +102,9 @@ pub use offline::whole_log::OfflineLog;
 use openraft_types::{TypeConfig, term_to_epoch};
 use peer_server::PeerServer;
 pub(crate) use peers::configured_addresses::configured_voter_endpoints;
-pub(crate) use peers::former_addresses::addresses_before_recovery;
+pub(crate) use peers::former_addresses::{
+    addresses_before_recovery, describe_former_addresses, former_addresses_at_start,
+};
 use peers::forward_to_leader::Forwarder;
 use peers::hard_states_file::PeerHardStatesFile;
 use publisher::Publisher;

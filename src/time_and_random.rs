@@ -142,6 +142,18 @@ pub fn format_time(time: Millis, format: &(impl Formattable + ?Sized)) -> String
     datetime.and_then(|datetime| datetime.format(format).ok()).unwrap_or_else(|| time.to_string())
 }
 
+/// A remaining time, rounded up: `25 s`, `4 min 31 s`, `5 min`, `2 h 10 min`.
+pub(crate) fn time_left_text(ms: Millis) -> String {
+    let seconds = ms.max(1).unsigned_abs().div_ceil(1_000);
+    let (count, units) = if seconds < 3_600 {
+        (seconds, ["min", "s"])
+    } else {
+        (seconds.div_ceil(60), ["h", "min"])
+    };
+    let parts = [count / 60, count % 60].into_iter().zip(units).filter(|(count, _)| *count > 0);
+    parts.map(|(count, unit)| format!("{count} {unit}")).collect::<Vec<_>>().join(" ")
+}
+
 /// A time in UTC as in RFC 3339: `2026-11-24T08:10:00Z`.
 pub fn utc(time: Millis) -> String {
     format_time(time, &Rfc3339)

@@ -1,5 +1,7 @@
 //! `yakt elect`.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::process::ExitCode;
 
 use clap::Args;
@@ -15,12 +17,15 @@ use crate::describe::many;
 use crate::ids::BrokerId;
 use crate::rules::maintenance::stop_check::nodes_text;
 use crate::rules::offline_partitions::election_plan::{
-    ElectReport, ElectRequest, ElectionCandidate, PartitionElection,
+    CHANGED_DIRECTORY_TEXT, ElectReport, ElectRequest, ElectionCandidate, PartitionElection,
 };
+use crate::rules::offline_partitions::pending_election::WaitKind;
 use crate::time_and_random::utc;
 
 /// Most partitions that are listed without `--all`.
 const LISTED_MAX: usize = 20;
+const NAMING_TEXT: &str =
+    "Name that broker with --broker ID, and select its partitions with --topic and --partition.";
 
 #[derive(Debug, Args)]
 pub(super) struct ElectArgs {
@@ -70,10 +75,15 @@ fn format_report(report: &ElectReport, lists_all: bool) -> String {
         return "None of the selected partitions is offline.".to_owned();
     }
     let listed = report.partitions.iter().take(if lists_all { usize::MAX } else { LISTED_MAX });
-    let mut blocks: Vec<_> = listed.map(|it| format_partition(it, is_elected)).collect();
+    let mut first_names = BTreeMap::new();
+    let format = |election| format_partition(election, is_elected, &mut first_names);
+    let mut blocks: Vec<_> = listed.clone().map(format).collect();
     if blocks.len() < offline_count {
         let hint = if blocks.len() < report.partitions.len() { ": use --all" } else { "" };
         blocks.push(format!("and {} more{hint}", offline_count - blocks.len()));
+    }
+    if listed.into_iter().any(|it| it.text.starts_with(CHANGED_DIRECTORY_TEXT)) {
+        blocks.push(format!("{CHANGED_DIRECTORY_TEXT} {NAMING_TEXT}"));
     }
     let verb = if is_elected { "got" } else { "would get" };
     let offline_text = many(offline_count, "offline partition");
@@ -88,8 +98,13 @@ fn format_report(report: &ElectReport, lists_all: bool) -> String {
     blocks.join("\n\n")
 }
 
-fn format_partition(election: &PartitionElection, is_elected: bool) -> String {
-    let PartitionElection { topic, partition, candidates, waits_for, leader, text, .. } = election;
+/// `first_names` has the first partition with each explanation, to which the later ones refer.
+fn format_partition(
+    election: &PartitionElection,
+    is_elected: bool,
+    first_names: &mut BTreeMap<Vec<String>, String>,
+) -> String {
+    let PartitionElection { topic, partition, candidates, waits_for, leader, .. } = election;
     let brokers: Vec<_> = waits_for.iter().copied().map(BrokerId).collect();
     // If only answers are missing, the name of a broker would read as advice to elect it.
     let is_any_down = candidates.iter().any(|it| !it.is_running && waits_for.contains(&it.broker));
@@ -104,15 +119,35 @@ fn format_partition(election: &PartitionElection, is_elected: bool) -> String {
     };
     let header = ["Broker", "State", "Start offset", "End offset", "Epoch", "Left the ISR", "Note"];
     let table = format_table(header, candidates.iter().map(candidate_row));
+    let explanation = match first_names.entry(explanation(election, is_elected)) {
+        Entry::Occupied(first) => vec![format!("The notes of {} apply here, too.", first.get())],
+        Entry::Vacant(entry) => {
+            let lines = entry.key().clone();
+            entry.insert(format!("{topic}-{partition}"));
+            lines
+        }
+    };
+    table.into_iter().chain(explanation).fold(heading, |text, line| text + "\n  " + &line)
+}
+
+/// The lines below the table of a partition: its wait, what can be lost, and the next step.
+fn explanation(election: &PartitionElection, is_elected: bool) -> Vec<String> {
+    let PartitionElection { candidates, leader, text, wait_text, .. } = election;
+    let is_offline = !is_elected || leader.is_none();
+    // Leaders up to 0.6.0 do not describe the wait.
+    let shows_wait = is_offline && !wait_text.is_empty();
+    // The report has that paragraph once, at its end.
+    let text = text.replace(CHANGED_DIRECTORY_TEXT, "Find out which broker has the records.");
     let next_step = match &candidates[..] {
-        [only] if !only.is_running => Some(format!(
+        // The broker of a failed directory runs.
+        [only] if !only.is_running && election.wait != WaitKind::Directory.name() => Some(format!(
             "Start broker {}. If its disk is lost, so are the records: give it an empty disk, or delete the topic.",
             only.broker
         )),
         _ => None,
     };
-    let lines = table.into_iter().chain([format!("{text}.")]).chain(next_step);
-    lines.fold(heading, |text, line| text + "\n  " + &line)
+    let lines = [shows_wait.then(|| wait_text.clone()), Some(format!("{text}.")), next_step];
+    lines.into_iter().flatten().collect()
 }
 
 fn candidate_row(candidate: &ElectionCandidate) -> [String; 7] {
@@ -132,4 +167,44 @@ fn candidate_row(candidate: &ElectionCandidate) -> [String; 7] {
         cell(candidate.left_isr_ms.map(utc)),
         notes.into_iter().flatten().collect::<Vec<_>>().join("; "),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plan_of_many_partitions_has_each_explanation_once() {
+        let election = |partition: i32| PartitionElection {
+            topic: "t".to_owned(),
+            partition,
+            candidates: Vec::new(),
+            waits_for: vec![1, 2],
+            wait: "decision".to_owned(),
+            wait_ms: None,
+            wait_text: "It waits for your decision.".to_owned(),
+            leader: None,
+            is_at_risk: false,
+            offsets_lost: 0,
+            text: format!(
+                "{CHANGED_DIRECTORY_TEXT} Then you must name that broker. Broker {} was the last leader",
+                1 + partition % 2
+            ),
+        };
+        let partitions: Vec<_> = (0..51).map(election).collect();
+        let report = ElectReport { offline_count: 51, partitions, ..ElectReport::default() };
+        let text = format_report(&report, false);
+        for (part, count) in [
+            (CHANGED_DIRECTORY_TEXT, 1),
+            ("--broker ID", 1),
+            ("records. Then you must name that broker. Broker 1 was the last leader.", 1),
+            ("Broker 2 was the last leader.", 1),
+            ("It waits for your decision.", 2),
+            ("The notes of t-0 apply here, too.", 9),
+            ("The notes of t-1 apply here, too.", 9),
+            ("and 31 more: use --all", 1),
+        ] {
+            assert_eq!(text.matches(part).count(), count, "{part} in {text}");
+        }
+    }
 }

@@ -461,6 +461,8 @@ mod tests {
               warning   1 rack is down: c
               warning   3 brokers are down (fenced): 1, 3, 6
               critical  12 partitions are offline (no leader): clickstream-0, clickstream-1…
+                        12 partitions wait for brokers 1, 3, 6, or for your decision,
+                        without a time limit.
               critical  12 partitions are below min.insync.replicas: payments.authorized-0…
               warning   24 partitions are under-replicated: clickstream-0, clickstream-1…
             Next steps
@@ -470,7 +472,7 @@ mod tests {
               4. If partitions stay offline, read the plan of `yakt elect`.
             Fallbacks   replace broker, elect leaders (can lose data; see --verbose)"#]]
         .assert_eq(&text);
-        assert!(text.split_whitespace().count() <= 150 && text.lines().count() <= 24);
+        assert!(text.split_whitespace().count() <= 165 && text.lines().count() <= 24);
         let verbose_text = format_status(&status, &details, &[], true);
         assert!(details.remedies.iter().all(|remedy| verbose_text.contains(&remedy.text)));
     }

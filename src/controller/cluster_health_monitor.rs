@@ -9,7 +9,7 @@ mod event_reader;
 mod leader_searches;
 mod local_evaluation;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
@@ -22,6 +22,7 @@ use tokio::time::Instant;
 
 use self::event_reader::{read_events, read_registrant};
 use self::leader_searches::LeaderSearches;
+use super::event_loop::SharedElectionState;
 use super::kafka_request::KafkaRequest;
 use super::large_reads::{LargeReadQueue, SMALL_READ_ITEMS_MAX};
 use super::leader_router::LeaderRouter;
@@ -42,6 +43,7 @@ use crate::rules::health::{
     NodeCondition, NodeReport, NoteKind, PartitionProblems, ProblemKind, REPORT_AGE_MS_MAX,
     RecentEvents,
 };
+use crate::rules::offline_partitions::pending_election::WaitKind;
 use crate::rules::policy::PolicyCache;
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, Ticks};
@@ -97,6 +99,7 @@ pub struct HealthMonitor {
     observations: Arc<NodeObservations>,
     state: Arc<Mutex<HealthState>>,
     policy_cache: Arc<Mutex<PolicyCache>>,
+    election_state: SharedElectionState,
     /// Set by [`Self::run`].
     move_service: Arc<OnceLock<Arc<MoveService>>>,
     /// For evaluations that look at all partitions. They wait for no other kind of read.
@@ -120,6 +123,8 @@ struct HealthState {
     events: Arc<RecentEvents>,
     /// The last long scan of the partitions, if it found problems, and when it ended.
     partition_scan: Option<(Ticks, Arc<PartitionProblems>)>,
+    /// The waits of offline partitions at the last evaluation, which the log has.
+    logged_waits: Vec<(WaitKind, BTreeSet<BrokerId>)>,
 }
 
 impl HealthState {
@@ -164,9 +169,15 @@ impl HealthMonitor {
             metrics,
             state: Arc::default(),
             policy_cache: Arc::default(),
+            election_state: Arc::default(),
             move_service: Arc::default(),
             evaluation_queue: LargeReadQueue::new("health"),
         }
+    }
+
+    /// Lets it hold the elections of offline partitions as the controller of this node does.
+    pub(crate) fn with_election_state(self, election_state: SharedElectionState) -> Self {
+        Self { election_state, ..self }
     }
 
     /// Exchanges conditions with the leader as long as the node runs.

@@ -23,6 +23,7 @@ use crate::locks::lock;
 use crate::metrics::Metrics;
 use crate::rules::block_registration_on_divergence::BrokerLogPositions;
 use crate::rules::configs::broker_values::ReportedFiles;
+use crate::rules::leader_soft_state::ElectionState;
 use crate::rules::mutation_quota::QuotaBuckets;
 use crate::rules::replica_logs::ReplicaLogs;
 use crate::rules::{BrokerFetch, DisconnectedBroker};
@@ -30,6 +31,9 @@ use crate::time_and_random::{Clock, Ticks};
 
 /// Most requests taken from a mailbox at a time, before quorum events are polled again.
 const REQUESTS_PER_POLL_MAX: usize = 64;
+
+/// What the elections of this node depend on after its last step; `None` unless it leads.
+pub(crate) type SharedElectionState = Arc<Mutex<Option<ElectionState>>>;
 
 /// The loop and its inputs.
 pub struct ControllerLoop {
@@ -48,6 +52,7 @@ pub struct ControllerLoop {
     mutation_quotas: Arc<Mutex<QuotaBuckets>>,
     /// Without a sender, nothing asks brokers about their logs.
     replica_logs: watch::Receiver<Arc<ReplicaLogs>>,
+    election_state: SharedElectionState,
     observers: Arc<Observers>,
     voter_changes: VoterChangeOrigins,
     broker_files: Option<watch::Receiver<Arc<ReportedFiles>>>,
@@ -98,6 +103,7 @@ impl ControllerLoop {
                 broker_fetches,
                 mutation_quotas: mutations,
                 replica_logs: watch::channel(Arc::default()).1,
+                election_state: Arc::default(),
                 observers: Arc::default(),
                 voter_changes: VoterChangeOrigins::default(),
                 broker_files: None,
@@ -148,6 +154,11 @@ impl ControllerLoop {
         self.controller.set_replica_logs(Arc::clone(&logs.borrow()), self.clock.ticks());
         self.replica_logs = logs;
         self
+    }
+
+    /// Lets the health say what offline partitions wait for.
+    pub(crate) fn election_state(&self) -> SharedElectionState {
+        Arc::clone(&self.election_state)
     }
 
     /// Runs until every [`ControllerHandle`] is gone or the quorum has stopped.
@@ -305,6 +316,7 @@ impl ControllerLoop {
             self.carry_out(effects, None, now);
         }
         let effects = self.controller.step(event, now);
+        *lock(&self.election_state) = self.controller.leader_soft_state().map(ElectionState::of);
         self.carry_out(effects, completed_proposal, now);
     }
 

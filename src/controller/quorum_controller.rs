@@ -288,6 +288,7 @@ impl ActiveController<'_> {
             ControllerEvent::Tick => self.on_tick(),
         }
         self.elect_after_unfencing();
+        self.leader.soft_state.unclean_checks.next_at = self.leader.schedule.next_unclean_check();
         self.submit_batch();
     }
 

@@ -219,6 +219,11 @@ impl TaskSchedule {
         self.token_expiry_task.finish_run(has_more, now);
     }
 
+    /// When the next periodic check for unclean elections is due.
+    pub(super) fn next_unclean_check(&self) -> Option<Ticks> {
+        self.unclean_election_task.next_due_time()
+    }
+
     /// When the next task is due. `may_scan` includes those that go through all partitions.
     pub(super) fn next_due_time(&self, may_scan: bool) -> Option<Ticks> {
         let scans = [

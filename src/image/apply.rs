@@ -78,7 +78,7 @@ impl Image {
         self.follow_time_correction(time);
         for (offset, record) in (base_offset..).zip(records) {
             self.advance_end_offset(Stamp { offset, time });
-            self.apply_control_record(record);
+            self.apply_control_record(record, Some(Stamp { offset, time }));
         }
         if let Some(transfer) = QuorumTransfer::of(records) {
             self.features.migrated_to_kafka_by =
@@ -222,11 +222,11 @@ impl Image {
         Ok(())
     }
 
-    /// Applies one control record.
-    pub(super) fn apply_control_record(&mut self, record: &ControlRecord) {
+    /// Applies one control record. Those of a snapshot have no stamp.
+    pub(super) fn apply_control_record(&mut self, record: &ControlRecord, stamp: Option<Stamp>) {
         match record {
             ControlRecord::KRaftVersion(level) => self.features.set_kraft_version(*level),
-            ControlRecord::KRaftVoters(voters) => self.features.set_voters(voters.clone()),
+            ControlRecord::KRaftVoters(voters) => self.features.set_voters(voters.clone(), stamp),
             ControlRecord::LeaderChange { .. }
             | ControlRecord::SnapshotHeader { .. }
             | ControlRecord::SnapshotFooter => {}

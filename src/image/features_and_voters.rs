@@ -16,6 +16,9 @@ pub struct FeaturesImage {
     levels: OrdMap<String, FinalizedLevel>,
     kraft_version: i16,
     voters: Arc<Vec<Voter>>,
+    /// For each voter, the record that gave the quorum its address. `None` if that is not in the
+    /// applied log: the voter is among the first ones, or a snapshot has it.
+    address_stamps: Arc<Vec<Option<Stamp>>>,
     pub(super) migrated_to_kafka_by: Option<BrokerId>,
     pub(super) last_change_offset: Option<Offset>,
 }
@@ -103,7 +106,26 @@ impl FeaturesImage {
         self.kraft_version = level;
     }
 
-    pub(super) fn set_voters(&mut self, voters: Vec<Voter>) {
+    /// The first record with a present address of a voter, if the quorum had other addresses before.
+    pub(crate) fn all_voters_moved_since(&self) -> Option<Stamp> {
+        self.address_stamps.iter().copied().min().flatten()
+    }
+
+    /// `stamp` is `None` for the voters of a snapshot.
+    pub(super) fn set_voters(&mut self, voters: Vec<Voter>, stamp: Option<Stamp>) {
+        let shares_address = |old: &Voter, new: &Voter| {
+            let mut endpoints = old.endpoints.iter();
+            endpoints.any(|a| new.endpoints.iter().any(|b| (&a.host, a.port) == (&b.host, b.port)))
+        };
+        let address_stamp = |new: &Voter| {
+            let mut old_voters = self.voters.iter().zip(self.address_stamps.iter());
+            match old_voters.find(|(old, _)| shares_address(old, new)) {
+                Some((_, old_stamp)) => *old_stamp,
+                None if self.voters.is_empty() || new.endpoints.is_empty() => None,
+                None => stamp,
+            }
+        };
+        self.address_stamps = Arc::new(voters.iter().map(address_stamp).collect());
         self.voters = Arc::new(voters);
     }
 }

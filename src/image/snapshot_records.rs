@@ -236,7 +236,7 @@ impl SnapshotLoader {
             self.image.last_timestamp = *last_contained_log_time;
             self.image.offset_times.add_batch_time(self.end_stamp.offset, *last_contained_log_time);
         }
-        self.image.apply_control_record(record);
+        self.image.apply_control_record(record, None);
     }
 
     /// The image after all records were applied.

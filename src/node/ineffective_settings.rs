@@ -15,12 +15,17 @@ use crate::feed::PublishedState;
 use crate::http::broker_configs::BrokerFiles;
 use crate::ids::{BrokerId, ConfigResource};
 use crate::image::Image;
+use crate::observations::NodeObservations;
+use crate::observations::broker_listeners::BrokerListeners;
 use crate::observations::explanation::Explanation;
 use crate::observations::node_findings::{FindingKind, NodeFindings};
 use crate::rules::configs::overridden_settings::OverriddenSetting;
 use crate::rules::configs::{ConfigLayers, Overrides, cluster_defaults, overrides};
+use crate::rules::moves::report::count_text;
+use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::settings::listeners::join;
+use crate::text_escaping::escape_line;
 
 const OVERRIDE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// This check can read a file.
@@ -37,8 +42,9 @@ type Observations = BTreeSet<(FindingKind, Explanation)>;
 pub(super) async fn watch_settings(
     published: watch::Receiver<Arc<PublishedState>>,
     settings: Arc<Settings>,
-    findings: NodeFindings,
+    observations: Arc<NodeObservations>,
 ) {
+    let findings = &observations.findings;
     let watch_overrides = async {
         let mut reported = Observations::new();
         loop {
@@ -49,7 +55,7 @@ pub(super) async fn watch_settings(
                 let endpoints = endpoints.filter(|it| !it.is_wildcard() && it.port != 0);
                 let voters: Vec<_> = endpoints.map(|it| (it.host.clone(), it.port)).collect();
                 let found = overridden_in_own_file(&state.image, &settings, &voters);
-                report(&findings, &mut reported, found.into_iter().take(REPORTED_MAX).collect());
+                report(findings, &mut reported, found.into_iter().take(REPORTED_MAX).collect());
             }
             drop(state);
             sleep(OVERRIDE_CHECK_INTERVAL).await;
@@ -59,13 +65,14 @@ pub(super) async fn watch_settings(
         let Some(connector) = BrokerConnector::from_settings(&settings) else { return };
         let mut reported = Observations::new();
         loop {
-            let found = check_login_at_brokers(&connector, &settings, &published).await;
+            let listeners = &observations.broker_listeners;
+            let found = check_login_at_brokers(&connector, &settings, &published, listeners).await;
             if found.as_ref().is_some_and(|finding| !reported.contains(finding))
                 && let Err(error) = connector.security().await
             {
                 tracing::warn!("the login at brokers cannot be used: {error:#}");
             }
-            report(&findings, &mut reported, found.into_iter().collect());
+            report(findings, &mut reported, found.into_iter().collect());
             sleep(LOGIN_CHECK_INTERVAL).await;
         }
     };
@@ -140,11 +147,12 @@ fn find_overridden<'a>(
     })
 }
 
-/// What shows without a connection that this node cannot ask brokers for their logs.
+/// What shows without a further connection that this node cannot ask brokers for their logs.
 async fn check_login_at_brokers(
     connector: &BrokerConnector,
     settings: &Settings,
     published: &watch::Receiver<Arc<PublishedState>>,
+    listeners: &BrokerListeners,
 ) -> Option<(FindingKind, Explanation)> {
     let security = match connector.security_with_public_error().await {
         Ok(security) => security,
@@ -156,9 +164,36 @@ async fn check_login_at_brokers(
     let state = Arc::clone(&published.borrow());
     let image = &state.image;
     let mut brokers = image.brokers().filter(|broker| !image.is_sessionless(broker.id));
-    let error = brokers.find_map(|it| connector.find_listener(&it.end_points, &security).err())?;
-    let text = format!(
-        "logs cannot be compared after an outage, because a broker cannot be asked: {error}"
-    );
+    let error = brokers.find_map(|it| connector.find_listener(&it.end_points, &security).err());
+    let cause = match error {
+        Some(error) => format!("a broker cannot be asked: {error}"),
+        None if state.quorum.active => unreachable_brokers(connector, &security, image, listeners)?,
+        None => return None,
+    };
+    let text = format!("logs cannot be compared after an outage, because {cause}");
     settings.added().compares_logs.then_some((FindingKind::Note, text.into()))
+}
+
+/// The brokers at which crash detection has failed to reach the listener for queries, and what that means.
+fn unreachable_brokers(
+    connector: &BrokerConnector,
+    security: &ConnectionSecurity,
+    image: &Image,
+    listeners: &BrokerListeners,
+) -> Option<String> {
+    let mut unreachable = image.brokers().filter(|it| it.is_active()).filter_map(|broker| {
+        let listener = connector.find_listener(&broker.end_points, security).ok()?;
+        let is_unreachable = listeners.is_unreachable(broker.id, broker.epoch, listener.port);
+        is_unreachable.then_some((broker.id, listener))
+    });
+    let (BrokerId(id), listener) = unreachable.next()?;
+    let others = match unreachable.count() {
+        0 => String::new(),
+        count => format!(" and {}", count_text(count, "other broker")),
+    };
+    Some(format!(
+        "it cannot connect to broker {id} at {}{others}. Elections would take 25 s longer, and need your decision after a \
+         lost disk. Open the firewall for the controllers, or set yakt.log.comparison.enable=false",
+        escape_line(&join(&listener.host, listener.port))
+    ))
 }

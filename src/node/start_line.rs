@@ -7,7 +7,8 @@ use tokio::time::sleep;
 
 use crate::http::HttpContext;
 use crate::ids::VotingStatus;
-use crate::quorum::StartCondition;
+use crate::locks::lock;
+use crate::quorum::{StartCondition, describe_former_addresses};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -40,6 +41,7 @@ pub(super) async fn log_when_started(
             if context.published.borrow().is_transferred() {
                 return "redirects brokers to the new controllers";
             } else if *condition.borrow() == StartCondition::Nothing {
+                warn_of_former_addresses(&context);
                 return "has no leader, and waits for the other controllers";
             }
             sleep(CHECK_INTERVAL).await;
@@ -51,4 +53,12 @@ pub(super) async fn log_when_started(
         state = other_state => state,
     };
     tracing::info!("Kafka Server started: controller {} {state}", context.settings.node_id.0);
+}
+
+/// A node that has moved alone with the addresses of a later step finds no leader, and still logs its start line.
+fn warn_of_former_addresses(context: &HttpContext) {
+    let addresses = lock(&context.health.observations().quorum).former_addresses.clone();
+    if let Some(text) = describe_former_addresses(&addresses) {
+        tracing::warn!("no leader was found: {text}");
+    }
 }

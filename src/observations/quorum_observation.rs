@@ -31,6 +31,8 @@ pub(crate) struct QuorumObservation {
     pub(crate) joining_members: Vec<BrokerId>,
     /// The result of the last request to each other member. A request begins every two seconds.
     pub(crate) contacts: BTreeMap<BrokerId, PeerContact>,
+    /// The other members whose addresses in the log this node keeps away from, with those addresses.
+    pub(crate) former_addresses: BTreeMap<BrokerId, String>,
     /// While this node waits to create a quorum: the last answer of each other initial voter.
     pub(crate) initial_contacts: BTreeMap<BrokerId, PeerContact>,
     /// The initial voters of this node, and the last ones that each of the others has sent.

@@ -273,7 +273,7 @@ impl RaftEnvironment {
         };
         let [newest, committed] =
             raft.with_raft_state(memberships).await.context("raft has stopped")?;
-        self.identities.addresses().former.note_memberships(&newest, &committed);
+        self.identities.note_former_addresses(&newest, &committed);
         self.identities.set_membership(&newest);
         let ReplicaKey { node_id: node, directory_id: directory } = self.identities.local_key();
         let owners = self.identities.membership().directory_owners(directory);

@@ -23,7 +23,9 @@ mod broker_notes;
 mod broker_problems;
 mod controller_problems;
 mod diagnosis;
+mod election_waits;
 mod evidence;
+mod moved_controller;
 mod next_steps;
 mod node_reports;
 mod notes;
@@ -55,6 +57,7 @@ pub(crate) use controller_problems::{
 };
 pub(crate) use evidence::HealthEvidence;
 pub use evidence::{ClusterCondition, NodeCondition, max_items_evaluated};
+pub(crate) use moved_controller::correct_advice_for_moved_controller;
 pub(crate) use next_steps::{RepairStep, next_steps};
 pub use node_reports::{DISK_LOW_BYTES, low_disk_bytes};
 pub(crate) use node_reports::{NodeReport, unreported_voters};
@@ -167,5 +170,7 @@ mod advice_tests;
 pub(crate) mod assessment_tests;
 #[cfg(test)]
 mod broker_tests;
+#[cfg(test)]
+mod cause_tests;
 #[cfg(test)]
 mod tests;

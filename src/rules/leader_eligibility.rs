@@ -6,6 +6,7 @@ use std::cell::{Cell, OnceCell};
 use super::configs::{ConfigLayers, overrides};
 use super::maintenance::demotions::Demotions;
 use super::maintenance::{broker_reliability, protected_replicas};
+use super::offline_partitions::pending_election::ReplicaComparison;
 use super::offline_partitions::{Candidates, ElectionOutcome, UncleanElection, replica_answers};
 use super::partition_change::{
     AddedRules, ChosenLeader, Election, ElectionContext, PartitionChange,
@@ -126,6 +127,17 @@ impl<'a> LeaderEligibility<'a> {
         partition: &Partition,
         edit: impl FnOnce(&mut PartitionChange<'_>),
     ) -> Option<PartitionChangeRecord> {
+        self.observed_change(topic, partition, edit, |_| {})
+    }
+
+    /// Works like `change`, and shows `observe` the comparison of the replicas, if there is one.
+    pub(super) fn observed_change(
+        &self,
+        topic: TopicView<'_>,
+        partition: &Partition,
+        edit: impl FnOnce(&mut PartitionChange<'_>),
+        observe: impl Fn(&ReplicaComparison<'_>),
+    ) -> Option<PartitionChangeRecord> {
         let config = self.topic(topic);
         let mut change = PartitionChange::of(partition);
         change.election = if config.unclean { Election::Unclean } else { Election::Online };
@@ -142,7 +154,14 @@ impl<'a> LeaderEligibility<'a> {
             }
             let answers = replica_answers(self.ctx, target);
             let candidates = Candidates::of(self.ctx, self, target, &answers);
-            match candidates.elect(kafkas_choice, unclean) {
+            let outcome = candidates.elect(kafkas_choice, unclean);
+            observe(&ReplicaComparison {
+                candidates: &candidates,
+                kafkas_choice,
+                unclean,
+                outcome: &outcome,
+            });
+            match outcome {
                 ElectionOutcome::Leader(broker) => {
                     return Some(ChosenLeader { broker, is_intact: candidates.is_intact(broker) });
                 }

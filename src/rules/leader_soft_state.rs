@@ -68,6 +68,30 @@ pub struct LeaderSoftState {
     pub(crate) broker_files: std::sync::Arc<super::configs::broker_values::ReportedFiles>,
 }
 
+/// The part of the soft state that elections after an outage depend on. It is cheap to clone, so
+/// the health can hold these elections beside the event loop.
+#[derive(Clone, Debug)]
+pub(crate) struct ElectionState {
+    began_at: Option<Ticks>,
+    replica_logs: Option<std::sync::Arc<super::replica_logs::ReplicaLogs>>,
+    unclean_checks: super::offline_partitions::unclean_setting::UncleanChecks,
+}
+
+impl ElectionState {
+    pub(crate) fn of(state: &LeaderSoftState) -> Self {
+        Self {
+            began_at: state.began_at,
+            replica_logs: state.replica_logs.clone(),
+            unclean_checks: state.unclean_checks.clone(),
+        }
+    }
+
+    pub(crate) fn into_soft_state(self) -> LeaderSoftState {
+        let Self { began_at, replica_logs, unclean_checks } = self;
+        LeaderSoftState { began_at, replica_logs, unclean_checks, ..LeaderSoftState::default() }
+    }
+}
+
 /// The session of one broker.
 #[derive(Clone, Debug)]
 struct BrokerSession {

@@ -17,6 +17,7 @@
 
 mod candidates;
 pub(crate) mod election_plan;
+pub(crate) mod pending_election;
 mod possible_loss;
 pub(crate) mod unclean_setting;
 mod waits;
@@ -29,10 +30,10 @@ use self::candidates::Candidate;
 pub(super) use self::candidates::{Candidates, replica_answers};
 use self::unclean_setting::UncleanSince;
 use self::waits::LimitedWait;
+use super::DecisionContext;
 use super::leader_eligibility::is_online;
 use super::partition_change::last_known_leader;
 use super::replica_logs::ReplicaLog;
-use super::{DecisionContext, ReadContext};
 use crate::ids::{BrokerId, Offset, Uuid, directory};
 use crate::image::{Partition, PartitionView};
 use crate::refusal::Refusal;
@@ -68,10 +69,18 @@ impl Candidates<'_> {
         let Some(choice) = self.first_choice(kafkas_choice, unclean) else {
             return self.elect_without_kafkas_choice();
         };
-        if let Some(wait) = self.limited_wait(choice, unclean) {
-            return ElectionOutcome::LimitedWait(wait);
+        match self.limited_wait(choice, unclean) {
+            Some(wait) => ElectionOutcome::LimitedWait(wait),
+            None => self.elect_after_wait(choice, unclean),
         }
+    }
 
+    /// The election when all waits with a time limit have ended.
+    fn elect_after_wait(
+        &self,
+        choice: &Candidate<'_>,
+        unclean: UncleanElection,
+    ) -> ElectionOutcome {
         let best = self.best_replacement(choice).unwrap_or(choice);
         debug_assert!(
             best.broker == choice.broker || (best.log.is_some() && choice.log.is_some()),
@@ -146,8 +155,7 @@ impl Candidates<'_> {
     /// Kafka waits for an eligible replica, and so does YAKt. If there is none, Kafka waits for an operator and all logs
     /// stay as they are. Then only a log that contains all others can lead.
     fn elect_without_kafkas_choice(&self) -> ElectionOutcome {
-        let has_eligible = self.iter().any(|it| it.is_eligible);
-        let awaited = self.brokers(|it| if has_eligible { it.is_eligible } else { it.is_silent() });
+        let awaited = self.awaited_without_kafkas_choice();
         let contains_all = |it: &&Candidate<'_>| {
             self.iter().all(|other| it.contains(other) && self.has_acceptable_start(it, other))
         };
@@ -155,6 +163,11 @@ impl Candidates<'_> {
             Some(best) => ElectionOutcome::Leader(best.broker),
             None => ElectionOutcome::UnlimitedWait(awaited),
         }
+    }
+
+    fn awaited_without_kafkas_choice(&self) -> Vec<BrokerId> {
+        let has_eligible = self.iter().any(|it| it.is_eligible);
+        self.brokers(|it| if has_eligible { it.is_eligible } else { it.is_silent() })
     }
 
     /// The best log that can replace Kafka's choice. Among equal ones, that which keeps the oldest records of the choice.
@@ -266,23 +279,6 @@ fn best_log<'c>(candidates: impl Iterator<Item = &'c Candidate<'c>>) -> Option<&
         if extends_best { next } else { best }
     });
     best.map(|(candidate, _)| candidate)
-}
-
-/// The brokers that are down, and that a partition without a leader may wait for. If it has complete replicas, one of them
-/// suffices. It is empty if only an operator can end the outage, or if the logs are being compared.
-pub(crate) fn awaited_brokers(ctx: &ReadContext<'_>, view: PartitionView<'_>) -> Vec<BrokerId> {
-    let partition = view.to_owned();
-    let is_down = |id: BrokerId| ctx.image.broker(id).is_none_or(|broker| !broker.is_active());
-    let is_eligible = |id: BrokerId| is_eligible(&partition, kafkas_last_leader(&partition), id);
-    let mut eligible = partition.replicas.iter().filter(|id| is_eligible(**id)).peekable();
-    let waits_as_kafka = eligible.peek().is_some()
-        && eligible
-            .all(|id| !is_marked(&partition, *id) && (is_down(*id) || is_clean(&partition, *id)));
-    let compares_logs = ctx.settings.added().compares_logs && ctx.settings.yakt_moves_sizes;
-    let is_needed = |id: BrokerId| {
-        is_eligible(id) || (compares_logs && !waits_as_kafka && ctx.image.broker(id).is_some())
-    };
-    partition.replicas.iter().copied().filter(|id| is_needed(*id) && is_down(*id)).collect()
 }
 
 /// The result of a request that cannot be decided before brokers have answered. The controller holds the request, and

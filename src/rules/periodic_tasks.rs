@@ -8,7 +8,7 @@ use super::broker_changes::PARTITIONS_PER_SLICE_MAX;
 use super::catch_up_wait::CatchUpCheck;
 use super::leader_eligibility::{LeaderEligibility, is_active};
 use super::offline_partitions::may_need_comparison;
-use super::offline_partitions::unclean_setting::UncleanSince;
+use super::offline_partitions::unclean_setting::postpone_until_check;
 use super::partition_change::{Election, PartitionChange};
 use super::{
     BrokerChangePlan, Decision, DecisionContext, SoftStateChange, broker_changes, delegation_tokens,
@@ -87,15 +87,7 @@ pub(crate) fn elect_leaderless_with(
                 || (may_need_comparison(partition)
                     && has_active_broker(ctx, &partition.replicas())))
     };
-    // This task runs more often than Kafka's checks, so it must not be the first to act on a
-    // changed setting.
-    let set_election = |change: &mut PartitionChange<'_>| {
-        if change.election == Election::Unclean
-            && UncleanSince::of(ctx, change.partition) == UncleanSince::NextCheck
-        {
-            change.election = Election::Online;
-        }
-    };
+    let set_election = |change: &mut PartitionChange<'_>| postpone_until_check(ctx, change);
     elect_leaders(ctx, eligibility, from, set_election, needs_election)
 }
 

@@ -36,6 +36,16 @@ pub(crate) fn controller_at_address<'a>(
         .or_else(|| Some((settings.node_id, own_listeners.find(is_reached)?)))
 }
 
+/// Whether a stand-in is registered with this id.
+pub(super) fn is_stand_in(view: &ReadContext<'_>, id: BrokerId) -> bool {
+    view.image.is_sessionless(id)
+        && view.image.broker(id).is_some_and(|broker| has_no_own_address(view, broker))
+}
+
+fn has_no_own_address(view: &ReadContext<'_>, broker: &BrokerRegistration) -> bool {
+    broker.end_points.is_empty() || controller_at_address(view, broker).is_some()
+}
+
 /// Names are not resolved, because a decision does no I/O.
 fn is_same_host(left: &str, right: &str) -> bool {
     let local_addresses: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
@@ -74,9 +84,7 @@ impl BrokerHistories {
             image.closed_brokers().map(|(it, broker)| (broker, it.sessionless, it.stamp().offset));
         for (broker, is_sessionless, end_offset) in registered.chain(closed) {
             let history = by_id.entry(broker.id).or_default();
-            let is_stand_in = is_sessionless
-                && (broker.end_points.is_empty() || controller_at_address(view, broker).is_some());
-            if is_stand_in {
+            if is_sessionless && has_no_own_address(view, broker) {
                 history.stand_in_directories.extend(&broker.log_dirs);
                 history.has_had_stand_in = true;
             } else {

@@ -22,6 +22,7 @@ use crate::feed::fetch;
 use crate::ids::{BrokerEpoch, BrokerId};
 use crate::locks::lock;
 use crate::metrics::CloseReason;
+use crate::observations::broker_listeners::ProbeResult;
 use crate::records::BrokerEndpoint;
 use crate::rules::broker_crash_detection::{BrokerConnections, SEARCH_INTERVAL_MS};
 use crate::rules::{BrokerFetch, DisconnectedBroker};
@@ -149,7 +150,15 @@ impl BrokerWatch {
             return tracing::debug!("broker {} is not watched: too many files are open", broker.0);
         };
         let listeners = listeners_at_address(&self.resolver, from, &end_points).await;
-        let Some(mut stream) = connect_to_listeners(&listeners).await else {
+        let (results, stream) = connect_to_listeners(&listeners).await;
+        if end_points.len() <= LISTENERS_MAX {
+            self.context.observations().broker_listeners.note_check(
+                (broker, epoch),
+                from,
+                &results,
+            );
+        }
+        let Some(mut stream) = stream else {
             lock(&self.connections).set_listeners(broker, epoch, Vec::new());
             self.look_for_silent_listener(broker, epoch, &listeners).await;
             return tracing::debug!(
@@ -159,7 +168,6 @@ impl BrokerWatch {
             );
         };
         lock(&self.connections).set_listeners(broker, epoch, listeners.clone());
-        self.context.observations().broker_listeners.note(broker, epoch, None);
         let (sender, replacement_signal) = oneshot::channel();
         lock(&self.idle_connections).insert(broker, sender);
         let mut byte = [0];
@@ -202,10 +210,10 @@ impl BrokerWatch {
         for listener in listeners {
             let attempt = timeout(SILENT_LISTENER_TIMEOUT, TcpStream::connect(*listener)).await;
             if !matches!(attempt, Ok(Ok(_))) {
-                return known_listeners.note(broker, epoch, Some(*listener));
+                return known_listeners.note_silent(broker, epoch, Some(*listener));
             }
         }
-        known_listeners.note(broker, epoch, None);
+        known_listeners.note_silent(broker, epoch, None);
     }
 
     /// Reports that a broker has closed its last connection at `closed_at`, and again if its process has ended.
@@ -256,15 +264,6 @@ impl Drop for HeartbeatConnection {
     }
 }
 
-/// The result of an attempt to connect.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ProbeResult {
-    Accepted,
-    /// The host answers that nothing listens there.
-    Refused,
-    Unknown,
-}
-
 /// The listeners of a broker whose hosts have this address. Empty if the broker has too many.
 async fn listeners_at_address(
     resolver: &NameResolver,
@@ -286,22 +285,27 @@ async fn listeners_at_address(
     listeners
 }
 
-/// A connection to the last listener, if all of them accept one.
-async fn connect_to_listeners(listeners: &[SocketAddr]) -> Option<TcpStream> {
-    let (last_listener, other_listeners) = listeners.split_last()?;
-    if !other_listeners.is_empty()
-        && probe_listeners(other_listeners).await != Some(ProbeResult::Accepted)
-    {
-        return None;
+/// The result at each listener, and a connection to the last one if all of them accept one.
+async fn connect_to_listeners(
+    listeners: &[SocketAddr],
+) -> (Vec<(SocketAddr, ProbeResult)>, Option<TcpStream>) {
+    let (mut results, mut last_stream) = (Vec::new(), None);
+    for listener in listeners {
+        // A broker has a permit for one socket.
+        drop(last_stream.take());
+        let (result, stream) = connect_to_listener(*listener).await;
+        results.push((*listener, result));
+        last_stream = stream;
     }
-    timeout(PROBE_TIMEOUT, TcpStream::connect(*last_listener)).await.ok()?.ok()
+    let do_all_accept = results.iter().all(|(_, result)| *result == ProbeResult::Accepted);
+    (results, if do_all_accept { last_stream } else { None })
 }
 
 /// The result that all attempts have in common. `None` if they differ, or without listeners.
 async fn probe_listeners(listeners: &[SocketAddr]) -> Option<ProbeResult> {
     let mut common_result = None;
     for listener in listeners {
-        let result = probe_listener(*listener).await;
+        let result = connect_to_listener(*listener).await.0;
         if common_result.is_some_and(|common_result| common_result != result) {
             return None;
         }
@@ -310,13 +314,13 @@ async fn probe_listeners(listeners: &[SocketAddr]) -> Option<ProbeResult> {
     common_result
 }
 
-async fn probe_listener(listener: SocketAddr) -> ProbeResult {
+async fn connect_to_listener(listener: SocketAddr) -> (ProbeResult, Option<TcpStream>) {
     match timeout(PROBE_TIMEOUT, TcpStream::connect(listener)).await {
-        Ok(Ok(_)) => ProbeResult::Accepted,
+        Ok(Ok(stream)) => (ProbeResult::Accepted, Some(stream)),
         Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-            ProbeResult::Refused
+            (ProbeResult::Refused, None)
         }
-        _ => ProbeResult::Unknown,
+        _ => (ProbeResult::Unknown, None),
     }
 }
 

@@ -72,6 +72,12 @@ fn offline_partitions_are_planned_and_elected_through_a_follower() {
         (&plan["partitions"][0]["waits_for"], &plan["partitions"][0]["leader"]),
         (&json!([103]), &json!(101))
     );
+    let wait = ["wait", "wait_ms"].map(|field| plan["partitions"][0][field].clone());
+    assert_eq!(wait, [json!("brokers"), Value::Null]);
+    let wait_text = "4 partitions wait for broker 103, or for your decision, without a time limit.";
+    node.wait_for_response_text("/v1/health", wait_text);
+    nodes[leader as usize - 1]
+        .wait_for_log(&format!("partitions are offline: {wait_text} This concerns "));
     assert_eq!(plan["partitions"][3]["text"], "No replica is running");
     assert_eq!(counts(&elect("--json").1.parse().unwrap()), counts(&plan));
     assert_eq!(counts(&send(node, "POST", "/v1/elect?dry_run=true", "").1), counts(&plan));

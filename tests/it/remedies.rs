@@ -174,6 +174,80 @@ fn new_quorum_names_the_missing_voter_and_the_lists_that_differ() {
 }
 
 #[test]
+#[ignore = "it takes long"]
+fn controller_that_has_moved_alone_with_the_final_file_is_not_called_down() {
+    let (roots, (configs, addresses)) = ([(); 3].map(|()| temp_directory()), three_voter_configs());
+    let (final_configs, final_addresses) = three_voter_configs();
+    let start = |index: usize, lines: &str| {
+        Node::spawn(Path::new(YAKT), roots[index].path(), "info", lines)
+    };
+    let output = |command| output_of(roots[0].path(), &format!("yakt {command} node.properties"));
+    let [first, second, _third] = [0, 1, 2].map(|index| start(index, &configs[index]));
+    wait_until_healthy(&first);
+    first.stop();
+    let present_voters = format!("2@{},3@{}", addresses[1], addresses[2]);
+    let warning =
+        format!("this node keeps away from the voters {present_voters} of its metadata log");
+    assert!(!output("doctor").contains("keeps away"));
+    fs::write(
+        roots[0].path().join("node.properties"),
+        format!("log.dirs=data\n{}", final_configs[0]),
+    )
+    .unwrap();
+    let text = output("doctor");
+    assert!(text.contains(&format!("WARN   quorum: {warning}")), "{text}");
+
+    // The second start has the former addresses from their file.
+    for _ in 0..2 {
+        let moved = start(0, &final_configs[0]);
+        moved.wait_for_log(&format!("no leader was found: {warning}"));
+        moved.wait_for_log("Kafka Server started");
+        let remedy = wait_for_remedy(&moved, "correct_moved_controller", &[1]);
+        assert!(
+            remedy["text"].to_string().contains(&present_voters.replace(',', ", ")),
+            "{remedy}"
+        );
+        wait_for_remedy(&second, "start_controllers", &[1]);
+        for command in ["status", "status --verbose", "doctor"] {
+            let text = output(command).split_whitespace().collect::<Vec<_>>().join(" ");
+            assert!(
+                text.contains("Controller 1 runs, but keeps away from the addresses"),
+                "{text}"
+            );
+            assert!(!text.contains("Start controller") && !text.contains("remove"), "{text}");
+        }
+        moved.stop();
+    }
+
+    wait_until_healthy(&start(0, &configs[0].replace(&addresses[0], &final_addresses[0])));
+}
+
+#[test]
+fn broker_that_has_not_registered_since_a_move_is_named_also_after_a_restart() {
+    let (root, addresses) = (temp_directory(), [free_address(), free_address()]);
+    let start = |address: &str| {
+        let keys =
+            format!("listeners=CONTROLLER://{address}\ncontroller.quorum.voters=3000@{address}");
+        start_standalone(root.path(), "info", &keys)
+    };
+    let node = start(&addresses[0]);
+    node.send_request(&registration(CLUSTER), 4);
+    node.stop();
+    let node = start(&addresses[0]);
+    wait_for_remedy(&node, "check_brokers", &[1]);
+    node.stop();
+    for _ in 0..2 {
+        let node = start(&addresses[1]);
+        let text = wait_for_remedy(&node, "set_bootstrap_servers", &[1])["text"].to_string();
+        assert!(
+            text.contains(&format!("bootstrap.servers={} on broker 1", addresses[1])),
+            "{text}"
+        );
+        node.stop();
+    }
+}
+
+#[test]
 fn controller_without_a_vote_is_a_note_until_it_is_added() {
     let (roots, addresses) = ([(); 2].map(|()| temp_directory()), [free_address(), free_address()]);
     let run = |index: usize, command: &str| {

@@ -33,7 +33,7 @@ use crate::ids::{Millis, is_loopback};
 use crate::node::BrokerFileCache;
 use crate::node::certificate_reload::{EXPIRY_WARNING_MS, expiry_warning};
 use crate::node::disk_space;
-use crate::quorum::{OfflineLog, Quorum};
+use crate::quorum::{OfflineLog, Quorum, describe_former_addresses, former_addresses_at_start};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::settings::listeners::join;
@@ -294,13 +294,17 @@ async fn check_log(findings: &mut Findings, settings: &Settings) {
         OfflineLog::check(directory, settings.log_format, Arc::new(SystemClock::new())).await
     };
     match check.await {
-        Ok(0) if crate::quorum::has_seen_log(directory) => findings.add_warning(
+        Ok((0, _)) if crate::quorum::has_seen_log(directory) => findings.add_warning(
             CATEGORY,
             "it is empty, and another controller has the metadata of this cluster. If this node still has its old disk, mount \
              it, or correct log.dirs",
         ),
-        Ok(end_offset) => {
-            findings.add_passed(CATEGORY, format!("it applies up to its end, offset {end_offset}"))
+        Ok((end_offset, voters)) => {
+            findings.add_passed(CATEGORY, format!("it applies up to its end, offset {end_offset}"));
+            let former_addresses = former_addresses_at_start(settings, &voters);
+            if let Some(text) = describe_former_addresses(&former_addresses) {
+                findings.add_warning("quorum", text);
+            }
         }
         Err(error) => findings.add_error(CATEGORY, format!("{error:#}").trim_end_matches('.')),
     }

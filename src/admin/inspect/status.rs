@@ -27,7 +27,7 @@ use crate::ids::{BrokerId, Epoch, Millis, NO_BROKER, Offset};
 use crate::observations::observer_report::ObserverReport;
 use crate::rules::health::{
     AdvisedRemedy, ClusterHealth, HealthAssessment, HealthNote, JudgedClaim, ProblemKind,
-    RemedyAction,
+    RemedyAction, correct_advice_for_moved_controller,
 };
 use crate::security::ConnectionSecurity;
 use crate::settings::listeners::join;
@@ -142,7 +142,16 @@ pub(super) async fn status_from_yakt(
     });
     let Some((status, details)) = status.await? else { return Ok(None) };
     let other_view = Box::pin(status_of_other_node(controllers, &status, &details)).await;
-    Ok(other_view.or(Some((status, details))))
+    let Some((mut other_status, mut other_details)) = other_view else {
+        return Ok(Some((status, details)));
+    };
+    correct_advice_for_moved_controller(
+        &details.remedies,
+        &mut other_status.health.problems,
+        &mut other_details.remedies,
+        &mut other_details.causes,
+    );
+    Ok(Some((other_status, other_details)))
 }
 
 /// The status from a controller that knows a leader, if this one has none: its node may only be cut off. Otherwise a node with

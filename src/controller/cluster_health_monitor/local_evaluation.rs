@@ -14,11 +14,15 @@ use crate::rules::health::{
 };
 use crate::rules::moves::intent::MoveIntent;
 use crate::rules::moves::summary::OperationKind;
+use crate::rules::offline_partitions::pending_election::WaitKind;
 use crate::rules::policy::TopicPolicy;
 use crate::rules::{Caller, ReadContext};
+use crate::text_escaping::escape_line;
 
 /// From this number of partitions on, a scan takes too long to repeat it for each report and each question.
 const SHARED_SCAN_PARTITIONS_MIN: usize = 500_000;
+/// So it does from this number of offline partitions on, because it holds their elections.
+const SHARED_SCAN_OFFLINE_MIN: usize = 20_000;
 
 impl HealthMonitor {
     /// The health as far as this node knows it.
@@ -60,7 +64,9 @@ impl HealthMonitor {
             .as_ref()
             .map(|_| OperationKind::requested_operations(&MoveIntent::of(image), image));
         let policy = TopicPolicy::from_cache(&cluster.view, &lock(&self.policy_cache));
-        let metadata = HealthEvidence::of(&cluster, self.shared_partition_scan(&cluster.view));
+        let partitions = self.shared_partition_scan(&cluster.view);
+        self.log_new_waits(&partitions, quorum.leads());
+        let metadata = HealthEvidence::of(&cluster, Some(partitions));
         let observed_quorum = lock(&self.observations.quorum).clone();
         health::assess(&HealthEvidence {
             brokers: BrokerEvidence { events, ..self.evidence_of_leader(&published_state) },
@@ -100,32 +106,57 @@ impl HealthMonitor {
         reports
     }
 
-    /// The problems of the partitions of a large cluster, which can be one exchange old. A scan without problems is never reused,
+    /// The problems of the partitions. In a large cluster they can be one exchange old. A scan without problems is never reused,
     /// so a healthy result is always fresh.
-    fn shared_partition_scan(&self, view: &ReadContext<'_>) -> Option<Arc<PartitionProblems>> {
+    fn shared_partition_scan(&self, view: &ReadContext<'_>) -> Arc<PartitionProblems> {
         let last_scan = lock(&self.state).partition_scan.take();
-        if view.image.counts().partitions < SHARED_SCAN_PARTITIONS_MIN
-            || !PartitionProblems::may_exist_in_image(view.image)
-        {
-            return None;
+        let counts = view.image.counts();
+        let is_long = counts.partitions >= SHARED_SCAN_PARTITIONS_MIN
+            || counts.leaderless >= SHARED_SCAN_OFFLINE_MIN;
+        if !is_long || !PartitionProblems::may_exist_in_image(view.image) {
+            return self.scan_partitions(view);
         }
         let age_ms_max = EXCHANGE_INTERVAL.as_millis() as i64;
         let last_scan = last_scan.filter(|it| self.clock.ticks().ms_since(it.0) < age_ms_max);
         let (time, problems) = last_scan.unwrap_or_else(|| {
-            let problems = Arc::new(PartitionProblems::from_context(view));
+            let problems = self.scan_partitions(view);
             (self.clock.ticks(), problems)
         });
         lock(&self.state).partition_scan =
             (!problems.is_empty()).then(|| (time, Arc::clone(&problems)));
-        Some(problems)
+        problems
+    }
+
+    fn scan_partitions(&self, view: &ReadContext<'_>) -> Arc<PartitionProblems> {
+        let elections = if view.quorum.active { lock(&self.election_state).clone() } else { None };
+        let elections = elections.map(|state| (state, self.clock.ticks()));
+        Arc::new(PartitionProblems::from_context(view, self.clock.now(), elections))
+    }
+
+    /// Logs each wait of offline partitions once.
+    fn log_new_waits(&self, partitions: &PartitionProblems, is_leader: bool) {
+        let lines =
+            if is_leader { partitions.waits.log_lines(self.clock.now()) } else { Vec::new() };
+        let keys = lines.iter().map(|line| line.key.clone()).collect();
+        let logged_keys = std::mem::replace(&mut lock(&self.state).logged_waits, keys);
+        for line in lines.iter().filter(|line| !logged_keys.contains(&line.key)) {
+            let text = escape_line(&line.text);
+            // Each orderly stop and start of all brokers has these waits.
+            if matches!(line.key.0, WaitKind::Broker | WaitKind::Answers) {
+                tracing::info!("partitions are offline: {text}");
+            } else {
+                tracing::warn!("partitions are offline: {text}");
+            }
+        }
     }
 
     /// What the connections of the brokers show. Only the leader has them.
     fn evidence_of_leader(&self, published_state: &PublishedState) -> BrokerEvidence {
         let is_active = published_state.quorum.active;
-        let silent_listeners = self.observations.broker_listeners.silent_listeners(|id, epoch| {
-            is_active && published_state.image.broker(id).is_some_and(|it| it.epoch == epoch)
-        });
+        let (image, listeners) = (&published_state.image, &self.observations.broker_listeners);
+        // What an earlier leadership has seen may be outdated.
+        listeners.remove_unregistered(|id| is_active && image.broker(id).is_some());
+        let is_current = |id, epoch| image.broker(id).is_some_and(|it| it.epoch == epoch);
         let (ticks, now) = (self.clock.ticks(), self.clock.now());
         let heartbeats = self.observations.heartbeats().into_iter();
         BrokerEvidence {
@@ -138,7 +169,8 @@ impl HealthMonitor {
             } else {
                 BTreeMap::new()
             },
-            silent_listeners,
+            silent_listeners: listeners.silent_listeners(is_current),
+            unadvertised_sources: listeners.unadvertised_sources(is_current),
             hosts: self.observations.broker_logins.accepted_hosts(),
             ended_processes: self.observations.ended_processes.all(),
             ..BrokerEvidence::default()

@@ -63,7 +63,7 @@ impl RoleReporter {
         self.log_voter_changes();
         let newest = raft.membership_config.membership();
         let committed = raft.committed_membership_config.membership();
-        self.identities.addresses().former.note_memberships(newest, committed);
+        self.identities.note_former_addresses(newest, committed);
         self.identities.set_membership(newest);
         if self.log.writer().sync_times().running_time() > BLOCKING_SYNC_TIME {
             self.unsynced_vote =

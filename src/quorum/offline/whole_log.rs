@@ -12,7 +12,7 @@ use super::unapplied_log::open_contents;
 use crate::feed::PublishedState;
 use crate::feed::record_origin::LoggedBatch;
 use crate::feed::snapshot_file::SnapshotId;
-use crate::ids::{Epoch, Offset};
+use crate::ids::{Epoch, Offset, Voter};
 use crate::image::Image;
 use crate::quorum::log::open_store::LogStoreContents;
 use crate::quorum::log::quorum_state;
@@ -59,18 +59,18 @@ impl OfflineLog {
         result.map_err(|error| anyhow!("{}", message_without_advice(&error)))
     }
 
-    /// Returns the end offset of the log if a node can start with it. The error has the cause and the remedy.
+    /// Returns the end offset of the log and its voters if a node can start with it. The error has the cause and the remedy.
     pub(crate) async fn check(
         directory: &Path,
         newest_format: u8,
         clock: Arc<dyn Clock>,
-    ) -> Result<Offset> {
+    ) -> Result<(Offset, Arc<Vec<Voter>>)> {
         let log = read_offline_log(directory, newest_format, clock, false).await?;
         // An empty store needs no file with a vote.
         if let Some(startup_error) = log.startup_error.filter(|_| log.epoch > 0) {
             bail!("{startup_error}. {REJOIN_ADVICE}");
         }
-        Ok(log.end.end_offset)
+        Ok((log.end.end_offset, Arc::clone(&log.published_state.quorum.voters)))
     }
 
     /// The user who owns the store in this metadata directory. Opening a store can create files in it.

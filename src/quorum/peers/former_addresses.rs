@@ -22,8 +22,9 @@ use tokio::sync::watch;
 use super::configured_addresses::{configured_members, local_member};
 use crate::environment::spawn_blocking;
 use crate::files::{read_small_text, write_durably};
+use crate::ids::{BrokerId, Voter};
 use crate::locks::lock;
-use crate::quorum::openraft_types::{Member, Membership, raft_node_id};
+use crate::quorum::openraft_types::{Member, Membership, kafka_node_id, raft_node_id};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::settings::listeners::{join, parse_servers};
@@ -74,8 +75,7 @@ impl FormerAddresses {
         }
         let (newest_addresses, committed_addresses) = (addresses(newest), addresses(committed));
         let has_other_members = newest.nodes().any(|(id, _)| *id != self.local_id);
-        let has_moved =
-            has_other_members && newest_addresses.is_disjoint(&self.configured_addresses);
+        let has_moved = self.has_moved(has_other_members, &newest_addresses);
         self.addresses.send_if_modified(|former| {
             let mut still_used = &*former & &(&newest_addresses | &committed_addresses);
             if has_moved && !newest_addresses.is_subset(former) {
@@ -89,6 +89,19 @@ impl FormerAddresses {
             }
             std::mem::replace(former, still_used) != *former
         });
+    }
+
+    fn has_moved(&self, has_other_members: bool, log_addresses: &BTreeSet<Address>) -> bool {
+        has_other_members && log_addresses.is_disjoint(&self.configured_addresses)
+    }
+
+    /// The other members that have a former address, with that address.
+    pub(crate) fn of_members(&self, membership: &Membership) -> BTreeMap<BrokerId, String> {
+        let others =
+            membership.nodes().filter(|(id, it)| **id != self.local_id && self.contains(it));
+        let entries =
+            others.filter_map(|(id, member)| Some((kafka_node_id(*id), address(member)?)));
+        entries.map(|(id, (host, port))| (id, join(&host, port))).collect()
     }
 
     /// Notes that a member has sent a request to this node.
@@ -132,6 +145,36 @@ impl FormerAddresses {
             }
         }
     }
+}
+
+/// The other voters of its log that a stopped node would keep away from, with their addresses there. Blocks.
+pub(crate) fn former_addresses_at_start(
+    settings: &Settings,
+    voters: &[Voter],
+) -> BTreeMap<BrokerId, String> {
+    let node = FormerAddresses::load(settings);
+    let entry =
+        |voter: &Voter| voter.endpoints.first().map(|it| (voter.id, (it.host.clone(), it.port)));
+    let mut entries: BTreeMap<BrokerId, Address> = voters.iter().filter_map(entry).collect();
+    let log_addresses = entries.values().cloned().collect();
+    entries.remove(&settings.node_id);
+    let has_moved =
+        !node.configured_voters.is_empty() && node.has_moved(!entries.is_empty(), &log_addresses);
+    entries.retain(|_, address| has_moved || node.addresses.borrow().contains(address));
+    entries.into_iter().map(|(id, (host, port))| (id, join(&host, port))).collect()
+}
+
+/// What the log and `yakt doctor` say about these former addresses of other voters; `None` without any.
+pub(crate) fn describe_former_addresses(addresses: &BTreeMap<BrokerId, String>) -> Option<String> {
+    let entries: Vec<_> = addresses.iter().map(|(id, it)| format!("{}@{it}", id.0)).collect();
+    (!entries.is_empty()).then(|| {
+        format!(
+            "this node keeps away from the voters {} of its metadata log, because its file has no address of that log. That \
+             is right on a copy of a cluster, and if all voters have moved. If it has moved alone, give it the present \
+             addresses of the other voters in controller.quorum.voters",
+            entries.join(",")
+        )
+    })
 }
 
 /// The addresses at which this node looks for the controllers that its recovery has replaced.
@@ -180,7 +223,6 @@ async fn write_addresses(path: PathBuf, text: String) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::BrokerId;
 
     fn node_with_file(hosts: &[&str]) -> FormerAddresses {
         FormerAddresses::load(&settings_with_voters(hosts))
@@ -224,7 +266,20 @@ mod tests {
             (&["x", "y", "z"], "y z"),
             (&["x", "y"], "y none"),
         ] {
-            assert_eq!(called_hosts(&node_with_file(file), &["a", "b", "c"]), expected, "{file:?}");
+            let node = node_with_file(file);
+            assert_eq!(called_hosts(&node, &["a", "b", "c"]), expected, "{file:?}");
+
+            let membership = membership(&["a", "b", "c"]);
+            let former = node.of_members(&membership);
+            let former_count = if expected == "b c" { 0 } else { 2 };
+            assert_eq!(former.len(), former_count, "{file:?}");
+            let voter = |(id, member): (&u64, &Member)| Voter {
+                id: kafka_node_id(*id),
+                directory_id: member.directory_id,
+                endpoints: member.endpoints.clone(),
+            };
+            let voters: Vec<_> = membership.nodes().map(voter).collect();
+            assert_eq!(former_addresses_at_start(&settings_with_voters(file), &voters), former);
         }
     }
 

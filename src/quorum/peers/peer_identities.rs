@@ -178,6 +178,13 @@ impl PeerIdentities {
         }
     }
 
+    /// Compares the memberships with the file, and tells the health which addresses this node keeps away from.
+    pub(crate) fn note_former_addresses(&self, newest: &Membership, committed: &Membership) {
+        let former = &self.addresses().former;
+        former.note_memberships(newest, committed);
+        lock(self.observation()).former_addresses = former.of_members(newest);
+    }
+
     /// Sets the effective membership.
     pub(crate) fn set_membership(&self, membership: &Membership) {
         let changes = self.0.membership.update(membership);

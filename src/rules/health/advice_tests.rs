@@ -35,7 +35,9 @@ fn no_command_confirms_itself_and_each_stop_of_a_working_broker_is_checked() {
     // These concern controllers, or brokers that are fenced or not registered.
     let exempt = [
         MountControllerDisks,
+        CorrectMovedController,
         CorrectBrokerLogin,
+        SetBootstrapServers,
         RestartUnregisteredBrokers,
         AdmitDivergedBroker,
         FormatBroker,
@@ -139,7 +141,7 @@ fn no_election_is_advised_for_a_single_replica() {
     assert!(!actions(&result).contains("elect"), "{result:?}");
     assert_eq!(
         result.causes["offline_partitions"],
-        "1 partition waits for broker 3. No other replica exists."
+        "1 partition waits for broker 3, or for your decision, without a time limit. No other replica exists."
     );
     let cluster = cluster.with_fenced_brokers(&[1]).with_partition_state("a-b", 0, &[], -1, &[1]);
     assert!(actions(&assess_now(&cluster)).ends_with("elect_leaders [1]"));

@@ -1,5 +1,7 @@
 //! The claims, and the remedies that follow from the evidence.
 
+use std::sync::Arc;
+
 use expect_test::expect;
 
 use super::assessment::ClaimState;
@@ -8,13 +10,15 @@ use super::*;
 use crate::ids::{BrokerId, ConfigResource, ReplicaState};
 use crate::observations::node_findings::NodeFinding;
 use crate::observations::quorum_observation::{PeerContact, QuorumObservation};
+use crate::rules::leader_soft_state::ElectionState;
 use crate::rules::test_cluster::{TestCluster, broker_ids};
 
 pub(super) struct Observed {
-    replicas: Vec<ReplicaState>,
+    pub(super) replicas: Vec<ReplicaState>,
     pub(super) reports: Vec<NodeReport>,
     pub(super) brokers: BrokerEvidence,
-    quorum: QuorumObservation,
+    pub(super) quorum: QuorumObservation,
+    partitions: Option<Arc<PartitionProblems>>,
 }
 
 /// Assesses a cluster whose nodes have all just been heard, after an edit.
@@ -42,9 +46,10 @@ pub(super) fn assess_after(
             voter_sets: vec![broker_ids(&[3000, 3001, 3002])],
             ..QuorumObservation::default()
         },
+        partitions: None,
     };
     edit(&mut observed);
-    let Observed { replicas, reports, brokers, quorum } = observed;
+    let Observed { replicas, reports, brokers, quorum, partitions } = observed;
     let condition = ClusterCondition {
         view: cluster.decision_context(0).view,
         replicas: &replicas,
@@ -59,10 +64,19 @@ pub(super) fn assess_after(
         reports: &reports,
         brokers,
         quorum,
-        ..HealthEvidence::of(&condition, None)
+        ..HealthEvidence::of(&condition, partitions)
     });
     assert_eq!(open_claims(&result).is_empty(), result.health.status() == "healthy");
     result
+}
+
+/// The assessment of the active controller, which holds the elections, and its lines for the log.
+pub(crate) fn assess_elections(cluster: &TestCluster) -> (HealthAssessment, Vec<String>) {
+    let elections = Some((ElectionState::of(&cluster.soft_state), cluster.ticks));
+    let view = cluster.decision_context(0).view;
+    let partitions = PartitionProblems::from_context(&view, cluster.now, elections);
+    let lines = partitions.waits.log_lines(cluster.now).into_iter().map(|it| it.text).collect();
+    (assess_after(cluster, |it| it.partitions = Some(partitions.into())), lines)
 }
 
 pub(super) fn note_texts(assessment: &HealthAssessment) -> Vec<String> {
@@ -92,7 +106,7 @@ fn open_claims(assessment: &HealthAssessment) -> Vec<String> {
     claims.map(|it| format!("{} {:?}", it.name, it.state)).collect()
 }
 
-pub(super) fn actions(assessment: &HealthAssessment) -> String {
+pub(crate) fn actions(assessment: &HealthAssessment) -> String {
     let actions = assessment.remedies.iter().map(|it| format!("{} {:?}", it.action, it.targets));
     actions.collect::<Vec<_>>().join(", ")
 }

@@ -5,7 +5,7 @@
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use super::partition_problems::ReplicationLink;
@@ -47,6 +47,8 @@ pub(crate) struct BrokerEvidence {
     pub(crate) standstill_ms: BTreeMap<BrokerId, Millis>,
     /// For each such broker, a listener that has accepted connections and no longer does.
     pub(crate) silent_listeners: BTreeMap<BrokerId, SocketAddr>,
+    /// The brokers that should advertise the address of their heartbeats and do not, with that address.
+    pub(crate) unadvertised_sources: BTreeMap<BrokerId, IpAddr>,
     /// The host from which each broker sends its heartbeats.
     pub(crate) hosts: BTreeMap<BrokerId, String>,
 }

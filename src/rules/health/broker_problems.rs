@@ -15,6 +15,7 @@ use super::{HealthEvidence, NAMED_MAX, NodeReport, is_observer};
 use crate::ids::{BrokerId, is_loopback};
 use crate::image::{BrokerRegistration, Image, PartitionCursor, PartitionView};
 use crate::rules::moves::report::count_text;
+use crate::rules::stand_in_brokers::is_stand_in;
 use crate::settings::listeners::join;
 use crate::text_escaping::escape_line;
 
@@ -87,43 +88,49 @@ impl<'a> BrokerProblems<'a> {
 
     fn offline_partitions(&self) -> Option<Diagnosis> {
         let partitions = &self.evidence.partitions;
-        let awaited_brokers = || partitions.awaited_brokers.keys().copied();
-        let waits = partitions.awaited_brokers.iter().take(NAMED_MAX).map(|(broker, count)| {
+        let problem = partitions.offline_partitions.to_problem(OfflinePartitions)?;
+        let waits = &partitions.waits;
+        let awaited_brokers = || waits.absent_brokers.keys().copied();
+        let single_replicas = &waits.absent_single_replicas;
+        // An election needs another replica.
+        let can_elect = single_replicas.values().sum::<usize>() < waits.examined_count;
+        let changed_brokers = || partitions.brokers_with_new_dirs.iter().copied();
+
+        // The short status shows only one fact in full, and needs all of these.
+        let mut facts = waits.sentences(self.evidence.cluster.now);
+        if self.has_commands && can_elect {
+            let fact = "A log directory of {broker} has changed, so its replicas may be complete or empty.";
+            facts.extend(sentence_about(fact, changed_brokers()));
+        } else if self.has_commands {
+            facts.push("No other replica exists.".to_owned());
+        }
+        let counts = waits.absent_brokers.iter().take(NAMED_MAX).map(|(broker, count)| {
             let verb = if *count == 1 { "waits" } else { "wait" };
             format!("{} {verb} for broker {}.", count_text(*count, "partition"), broker.0)
         });
-        let problem = partitions.offline_partitions.to_problem(OfflinePartitions)?;
-        // The next steps name the brokers, too.
-        let waits_for_one_broker = partitions.awaited_brokers.len() == 1;
-        let problem =
-            if waits_for_one_broker { problem.state(waits) } else { problem.state_details(waits) };
-        let problem = problem.advise_all(self.remedies_for_absent(awaited_brokers()));
-        let problem = problem.advise(RepairCause.at(partitions.failed_dirs.keys().copied()));
+        let counts = (waits.absent_brokers.len() > 1).then_some(counts).into_iter().flatten();
+        let problem = problem
+            .state([facts.join(" ")])
+            .state_details(counts)
+            .advise_all(self.remedies_for_absent(awaited_brokers()))
+            .advise(RepairCause.at(partitions.failed_dirs.keys().copied()));
         if !self.has_commands {
             return Some(
-                problem
-                    .advise(partitions.awaited_brokers.is_empty().then(|| CheckBrokerHosts.into())),
+                problem.advise(waits.absent_brokers.is_empty().then(|| CheckBrokerHosts.into())),
             );
         }
-        // An election needs another replica.
-        let single_replicas = &partitions.awaited_single_replicas;
-        if single_replicas.values().sum::<usize>() == partitions.offline_partitions.count {
-            let lost_brokers = awaited_brokers().filter(|id| self.can_be_given_up(*id));
-            let problem = problem.state(["No other replica exists.".to_owned()]);
+        let lost_brokers = awaited_brokers().filter(|id| self.can_be_given_up(*id));
+        if !can_elect {
             return Some(problem.advise(ReplaceBroker.at(lost_brokers)));
         }
         let has_other_replicas =
-            |id: &BrokerId| single_replicas.get(id) < partitions.awaited_brokers.get(id);
-        let changed_brokers = || partitions.brokers_with_new_dirs.iter().copied();
-        let fact =
-            "A log directory of {broker} has changed, so its replicas may be complete or empty.";
-        let problem = problem.state(sentence_about(fact, changed_brokers())).advise(ShowElection);
-        let lost_brokers =
-            awaited_brokers().filter(has_other_replicas).filter(|id| self.can_be_given_up(*id));
+            |id: &BrokerId| single_replicas.get(id) < waits.absent_brokers.get(id);
         Some(
             problem
+                .advise(AllowLogQueries.at(waits.unanswering_brokers()))
+                .advise(ShowElection)
                 .advise(ElectNamedBroker.at(changed_brokers()))
-                .advise(ElectLeaders.at(lost_brokers)),
+                .advise(ElectLeaders.at(lost_brokers.filter(has_other_replicas))),
         )
     }
 
@@ -133,9 +140,13 @@ impl<'a> BrokerProblems<'a> {
         let (mut causes, mut catching_up) =
             (missing.brokers_with_failed_dirs.clone(), BTreeSet::new());
         let (mut broken_links, mut linked_brokers) = (Vec::new(), BTreeSet::new());
-        let mut misaddressed_leaders = BTreeSet::new();
+        let (mut misaddressed_leaders, mut stand_ins) = (BTreeSet::new(), BTreeSet::new());
+        let mut moved_leaders = BTreeSet::new();
+        let is_stand_in = |id: &BrokerId| is_stand_in(&self.evidence.cluster.view, *id);
         for link @ (leader, follower) in &missing.links {
-            if faults.expired_certificates.contains(leader)
+            if is_stand_in(leader) || is_stand_in(follower) {
+                stand_ins.extend([*leader, *follower].into_iter().filter(is_stand_in));
+            } else if faults.expired_certificates.contains(leader)
                 || faults.isolated_leaders.get(leader).is_some_and(|it| it.contains(follower))
             {
                 causes.insert(*leader);
@@ -145,6 +156,8 @@ impl<'a> BrokerProblems<'a> {
                 causes.insert(*follower);
             } else if self.advertises_only_loopback(*leader, *follower) {
                 misaddressed_leaders.insert(*leader);
+            } else if faults.broken_links.contains(link) && self.has_moved(*leader) {
+                moved_leaders.insert(*leader);
             } else if faults.broken_links.contains(link) {
                 broken_links.push(format!("leader {} has dropped broker {}", leader.0, follower.0));
                 linked_brokers.extend([leader, follower]);
@@ -164,16 +177,17 @@ impl<'a> BrokerProblems<'a> {
         // A registered broker has this remedy in its own problem.
         let is_gone = |id: &BrokerId| self.image.broker(*id).is_none() && self.can_be_given_up(*id);
         remedies.extend(ReplaceBroker.at(absent_brokers.into_iter().filter(is_gone)));
-        remedies.extend(CorrectBrokerAddress.at(misaddressed_leaders));
+        remedies.extend(CorrectBrokerAddress.at(&misaddressed_leaders | &moved_leaders));
+        remedies.extend(ReplaceStandIns.at(stand_ins));
         remedies.extend(CheckBrokerHosts.at(linked_brokers));
         remedies.extend(RaiseThrottle.at(missing.throttling_brokers.clone()));
         remedies.extend(FinishReassignment.at(missing.copying_brokers.clone()));
         remedies.extend(WaitForReplicas.at(catching_up));
-        // All replicas of a partition without a leader can be running.
+        // All replicas of a partition without a leader can be running. They are in sync after its election.
         if remedies.is_empty() {
-            remedies.push(AskAgain.into());
+            remedies.push(if self.has_commands { ShowElection } else { CheckBrokerHosts }.into());
         }
-        Some(problem.state(fact).advise_all(remedies))
+        Some(problem.state(self.moves_text(moved_leaders)).state(fact).advise_all(remedies))
     }
 
     /// These partitions keep their ISRs while their leader hangs, so no other problem has them.
@@ -224,18 +238,40 @@ impl<'a> BrokerProblems<'a> {
         });
         let (misaddressed, others): (Vec<_>, Vec<_>) = leaders().partition(|leader| {
             let mut followers = self.faults.isolated_leaders[leader].iter();
-            followers.any(|follower| self.advertises_only_loopback(*leader, *follower))
+            self.has_moved(*leader)
+                || followers.any(|follower| self.advertises_only_loopback(*leader, *follower))
         });
         // Only a restart corrects an address, and its check names these partitions.
         let warning = warning.filter(|_| !others.is_empty());
         Some(
             problem
                 .state(warning)
+                .state(self.moves_text(leaders()))
                 .state(drops)
                 .advise(CorrectBrokerAddress.at(misaddressed))
                 .advise(CheckBrokerListeners.at(others))
                 .advise(self.move_leaders(leaders())),
         )
+    }
+
+    /// Whether its heartbeats come from an address that it should advertise, and does not. That
+    /// explains why others cannot reach it, and is no fault on its own.
+    fn has_moved(&self, id: BrokerId) -> bool {
+        self.evidence.brokers.unadvertised_sources.contains_key(&id)
+    }
+
+    /// A sentence about each of these brokers that [has moved](Self::has_moved).
+    fn moves_text(&self, brokers: impl IntoIterator<Item = BrokerId>) -> Vec<String> {
+        let sentence = |id: BrokerId| {
+            let source = self.evidence.brokers.unadvertised_sources.get(&id)?;
+            let hosts = self.image.broker(id)?.end_points.iter().map(|it| it.host.clone());
+            let hosts = first_few(BTreeSet::from_iter(hosts).into_iter());
+            Some(format!(
+                "Broker {} sends its heartbeats from {source}, but advertises {hosts}.",
+                id.0
+            ))
+        };
+        brokers.into_iter().filter_map(sentence).take(NAMED_MAX).collect()
     }
 
     /// Whether the follower is on another host than this leader, which has no address for it.
@@ -332,7 +368,12 @@ impl<'a> BrokerProblems<'a> {
         let claims = NodeReport::claims(self.evidence.reports, self.image, true);
         let lost_brokers =
             brokers().filter(|id| self.can_be_given_up(*id) && self.image.replica_count(*id) > 0);
-        let problem = problem.state(claims).advise_all(self.remedies_for_absent(brokers()));
+        let stranded = sentence_about(
+            "{Broker} {has|have} not registered since the addresses of the controllers changed.",
+            brokers().filter(|id| self.action_for(*id) == SetBootstrapServers),
+        );
+        let problem =
+            problem.state(claims).state(stranded).advise_all(self.remedies_for_absent(brokers()));
         Some(problem.advise(ReplaceBroker.at(lost_brokers)))
     }
 
@@ -343,7 +384,7 @@ impl<'a> BrokerProblems<'a> {
             .under_replicated
             .absent_brokers
             .iter()
-            .chain(partitions.awaited_brokers.keys());
+            .chain(partitions.waits.absent_brokers.keys());
         let ids: BTreeSet<_> = absent
             .copied()
             .filter(|id| self.action_for(*id) == RestartUnregisteredBrokers)
@@ -362,8 +403,29 @@ impl<'a> BrokerProblems<'a> {
                 full_disks.push(id);
             }
         }
-        let remedies = brokers_by_action.into_iter().filter_map(|(action, ids)| action.at(ids));
+        let remedies = brokers_by_action.into_iter().filter_map(|(action, ids)| match action {
+            SetBootstrapServers => Some(action.with_detail(ids, &self.voter_addresses())),
+            _ => action.at(ids),
+        });
         FreeBrokerDiskSpace.at(full_disks).into_iter().chain(remedies).collect()
+    }
+
+    fn voter_addresses(&self) -> String {
+        let endpoints = self.image.features().voters().iter().filter_map(|it| it.endpoints.first());
+        endpoints.map(|it| join(&it.host, it.port)).collect::<Vec<_>>().join(",")
+    }
+
+    /// Whether this fenced broker has been silent since before any voter had its present address. It
+    /// prefers the addresses in its own copy of the log to its `controller.quorum.voters`.
+    fn knows_only_former_addresses(&self, broker: &BrokerRegistration) -> bool {
+        let Some(moved) = self.image.features().all_voters_moved_since() else { return false };
+        let heartbeat_time = self.evidence.brokers.heartbeat_times.get(&broker.id);
+        // After a failover, only its fencing shows whether it has outlived the move by more than a session.
+        let session_ms = self.evidence.cluster.view.settings.broker_session_timeout_ms;
+        let has_run_since = heartbeat_time.is_some_and(|time| *time >= moved.time)
+            || (broker.stamp.offset > moved.offset && broker.in_controlled_shutdown)
+            || broker.stamp.time - moved.time > 2 * session_ms;
+        broker.registered_at < moved.offset && !has_run_since
     }
 
     /// Silence does not show that a process has ended, so it leads to a check.
@@ -378,6 +440,9 @@ impl<'a> BrokerProblems<'a> {
             None if is_running => RestartUnregisteredBrokers,
             Some(broker) if is_running || !broker.fenced => WaitForBrokers,
             _ if self.faults.failed_logins.contains(&id) => CorrectBrokerLogin,
+            Some(broker) if self.has_commands && self.knows_only_former_addresses(broker) => {
+                SetBootstrapServers
+            }
             // Without a leader, a broker that was started again cannot register.
             Some(broker) if has_ended(broker) && self.evidence.cluster.view.quorum.active => {
                 StartBrokers
@@ -388,7 +453,10 @@ impl<'a> BrokerProblems<'a> {
 
     /// Whether nothing proves that a process of this broker runs. Any client on its host can cause a failed login.
     fn may_be_down(&self, id: BrokerId) -> bool {
-        matches!(self.action_for(id), StartBrokers | CheckBrokers | CorrectBrokerLogin)
+        matches!(
+            self.action_for(id),
+            StartBrokers | CheckBrokers | SetBootstrapServers | CorrectBrokerLogin
+        )
     }
 
     /// Whether the remedies for a lost broker apply. Only the active controller would see that the broker runs.

@@ -138,6 +138,26 @@ fn leader_that_drops_all_followers_is_named() {
 }
 
 #[test]
+fn leader_that_sends_from_another_address_than_it_advertises_is_not_blamed_on_a_firewall() {
+    for (isr, elr, problem) in
+        [(&[1][..], &[2, 3][..], "isolated_leaders"), (&[1, 2], &[], "under_replicated_partitions")]
+    {
+        let mut watched = WatchedCluster::new();
+        watched.evidence.unadvertised_sources.insert(BrokerId(1), "192.0.2.9".parse().unwrap());
+        assert_eq!(watched.problems(), [], "that alone is no fault");
+        watched.set_isr(0, isr, elr);
+        watched.cluster.advance_clocks(DROP_AGE_MS_MIN);
+        let hint = watched.hint(problem);
+        let cause = "Broker 1 sends its heartbeats from 192.0.2.9, but advertises localhost.";
+        assert!(
+            hint.contains(cause) && hint.contains("Compare advertised.listeners of broker 1"),
+            "{hint}"
+        );
+        assert!(!hint.contains("network"), "{hint}");
+    }
+}
+
+#[test]
 fn long_fencing_blames_no_leader_and_its_unclean_elections_count() {
     let mut watched = WatchedCluster::new();
     let unclean_election =
@@ -295,7 +315,7 @@ fn offline_partitions_name_the_broker_that_they_wait_for() {
     watched.set_fenced(3, 1, false);
     watched.assert_problems(expect![[r#"
         offline_partitions t-0
-          Clients can neither read nor write. 1 partition waits for broker 3. Check whether broker 3 runs. If it does not, start it. If it does, see its log, and check its connection to the controllers. If this lasts, `yakt elect` shows the candidates and what an election could lose. Only if broker 3 cannot return with its disks, read the plan of `yakt elect`, and confirm it as docs/lost-broker.md describes. That can lose the records that only the missing replicas have.
+          Clients can neither read nor write. 1 partition waits for broker 3, or for your decision, without a time limit. Check whether broker 3 runs. If it does not, start it. If it does, see its log, and check its connection to the controllers. If this lasts, `yakt elect` shows the candidates and what an election could lose. Only if broker 3 cannot return with its disks, read the plan of `yakt elect`, and confirm it as docs/lost-broker.md describes. That can lose the records that only the missing replicas have.
         offline_racks b
           Check the power and the network of brokers 2, 3. Stop no broker of another rack meanwhile.
         under_replicated_partitions t-0
@@ -320,7 +340,13 @@ fn unclean_election_is_shown_for_ten_minutes() {
         PartitionChangeRecord { leader_recovery_state: 0, ..isr_change(1, &[3, 1, 2], &[]) },
         true,
     );
-    watched.cluster.advance_clocks(RECENT_MS);
+    watched.cluster.advance_clocks(60_000);
+    let hint = watched.hint("unclean_elections");
+    assert!(
+        hint.contains("equal logs can lack the newest records. This warning ends in 9 min."),
+        "{hint}"
+    );
+    watched.cluster.advance_clocks(RECENT_MS - 60_000);
     assert_eq!(watched.names(), ["unclean_elections t-1"]);
     watched.cluster.advance_clocks(1);
     assert_eq!(watched.problems(), []);

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::assessment::EVIDENCE_WAIT_MS_MAX;
 use super::diagnosis::Diagnosis;
 use super::evidence::HealthEvidence;
-use super::is_observer;
 use super::notes::{HealthNote, NoteKind};
 use super::problem_kinds::ProblemKind::*;
 use super::remedies::{fill_template, sentence_about};
 use super::remedy_actions::RemedyAction::{self, *};
+use super::{is_observer, moved_controller};
 use crate::ids::{BrokerId, Millis, QuorumView, ReplicaState};
 use crate::observations::quorum_observation::{HOW_TO_BEGIN_AGAIN, PeerContact};
 
@@ -146,6 +146,9 @@ impl<'a> ControllerProblems<'a> {
                 .iter()
                 .any(|set| 2 * set.iter().filter(|id| is_missing(id)).count() >= set.len())
         };
+        let mut former_addresses = observed.former_addresses.clone();
+        former_addresses.retain(|id, _| self.contact(*id) != Some(PeerContact::Answers));
+        let problem = moved_controller::explain(problem, own_id, &former_addresses);
         let problem = self.explain_absence(problem, &absent_voters);
         if lacks_majority(&is_absent) {
             let may_be_lost = lacks_majority(&|id| is_absent(id) && self.may_have_lost_data(*id));

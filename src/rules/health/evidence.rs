@@ -42,8 +42,9 @@ impl<'a> HealthEvidence<'a> {
     ) -> Self {
         Self {
             cluster,
-            partitions: scan
-                .unwrap_or_else(|| PartitionProblems::from_context(&cluster.view).into()),
+            partitions: scan.unwrap_or_else(|| {
+                PartitionProblems::from_context(&cluster.view, cluster.now, None).into()
+            }),
             brokers: BrokerEvidence::default(),
             quorum: QuorumObservation::default(),
             is_leader_unreachable: false,

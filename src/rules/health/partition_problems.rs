@@ -6,20 +6,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use hashbrown::{HashMap, HashSet};
 use rustc_hash::FxBuildHasher;
 
-use crate::ids::{BrokerId, Uuid, base64, directory};
+use crate::ids::{BrokerId, Millis, Uuid, base64, directory};
 use crate::image::{Image, PartitionView};
-use crate::rules::ReadContext;
-use crate::rules::configs::ConfigLayers;
-use crate::rules::leader_eligibility::{TopicElectionConfig, offline_replicas_among};
+use crate::rules::leader_eligibility::{LeaderEligibility, offline_replicas_among};
+use crate::rules::leader_soft_state::ElectionState;
 use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
-use crate::rules::offline_partitions::{awaited_brokers, is_deferred};
+use crate::rules::offline_partitions::is_deferred;
+use crate::rules::{DecisionContext, ReadContext};
 use crate::text_escaping::escape_line;
+use crate::time_and_random::Ticks;
 
-use super::NAMED_MAX;
 use super::diagnosis::Diagnosis;
+use super::election_waits::ElectionWaits;
 use super::problem_kinds::ProblemKind;
 use super::remedy_actions::RemedyAction::{CheckLogDirs, ReplaceBrokerDisk};
 use super::throttled_replicas::ThrottledReplicas;
+use super::{NAMED_MAX, is_observer};
 
 /// The ids of the failed log directories that have replicas, by broker.
 pub type FailedLogDirs = BTreeMap<BrokerId, BTreeSet<Uuid>>;
@@ -32,10 +34,8 @@ pub(super) type ReplicationLink = (BrokerId, BrokerId);
 pub(crate) struct PartitionProblems {
     /// They have no leader.
     pub(super) offline_partitions: NamedPartitions,
-    /// The number of offline partitions that wait for each broker.
-    pub(super) awaited_brokers: BTreeMap<BrokerId, usize>,
-    /// The number of those among them that have no other replica.
-    pub(super) awaited_single_replicas: BTreeMap<BrokerId, usize>,
+    /// What they wait for.
+    pub(crate) waits: ElectionWaits,
     /// The brokers that Kafka would elect for offline partitions, but whose replicas are in another directory than before.
     pub(super) brokers_with_new_dirs: BTreeSet<BrokerId>,
     /// They have a leader, but fewer replicas in sync than `min.insync.replicas`.
@@ -79,7 +79,12 @@ impl PartitionProblems {
     }
 
     /// Looks at all partitions if the counters show a problem, and else at the reassignments.
-    pub(crate) fn from_context(view: &ReadContext<'_>) -> Self {
+    /// Only the active controller has `elections`, with the time at which they were read.
+    pub(crate) fn from_context(
+        view: &ReadContext<'_>,
+        now: Millis,
+        elections: Option<(ElectionState, Ticks)>,
+    ) -> Self {
         let mut problems = Self::default();
         let (mut all_partitions, mut reassigning) =
             (view.image.partitions(), view.image.reassigning().peekable());
@@ -92,7 +97,15 @@ impl PartitionProblems {
                 return problems;
             };
         let mut throttles = ThrottledReplicas::of_leaders_and_followers(view.image);
-        let (min_isrs, layers) = (MinIsrLookup::of(view), ConfigLayers::of(view));
+        let min_isrs = MinIsrLookup::of(view);
+        let (state, ticks) = elections.unzip();
+        let (has_state, ticks) = (state.is_some(), ticks.unwrap_or_default());
+        let soft_state = &state.map(ElectionState::into_soft_state).unwrap_or_default();
+        let ctx = DecisionContext { view: *view, soft_state, now, ticks, random: &(view.random)() };
+        // Other nodes know only Kafka's rules. Those are all that Apache's controllers have.
+        let eligibility = LeaderEligibility::of(&ctx);
+        let eligibility = if has_state { eligibility } else { eligibility.without_comparison() };
+        let is_informed = has_state || is_observer(view);
         let active_brokers = view.image.brokers().filter(|broker| broker.is_active());
         let active_brokers: HashMap<_, _, FxBuildHasher> =
             active_brokers.map(|it| (it.id, it)).collect();
@@ -102,15 +115,9 @@ impl PartitionProblems {
             let leader = partition.leader();
             if leader.is_none() {
                 problems.offline_partitions.add(partition);
-                for broker in awaited_brokers(view, partition) {
-                    *problems.awaited_brokers.entry(broker).or_default() += 1;
-                    if partition.replica_count() == 1 {
-                        *problems.awaited_single_replicas.entry(broker).or_default() += 1;
-                    }
-                }
+                problems.waits.add(&ctx, &eligibility, partition, is_informed);
                 if partition.directories().contains(&directory::REPLACED) {
-                    let config =
-                        TopicElectionConfig::from_topic(partition.topic(), view.image, &layers);
+                    let config = eligibility.topic(partition.topic());
                     let state = partition.to_owned();
                     let brokers = state
                         .replicas
@@ -224,6 +231,14 @@ impl NamedPartitions {
         self.count += 1;
         if self.names.len() < NAMED_MAX {
             self.names.push(format!("{}-{}", partition.topic_name(), partition.index()));
+        }
+    }
+
+    /// The names, and the number of the others.
+    pub(super) fn list(&self) -> String {
+        match self.count - self.names.len() {
+            0 => self.names.join(", "),
+            other_count => format!("{} and {other_count} more", self.names.join(", ")),
         }
     }
 

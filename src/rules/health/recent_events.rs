@@ -13,6 +13,7 @@ use crate::image::Image;
 use crate::image::partition::NO_LEADER_CHANGE;
 use crate::records::batch::Batch;
 use crate::records::current::{MetadataRecord, PartitionChangeRecord};
+use crate::time_and_random::time_left_text;
 
 /// Failures of brokers and unclean elections count for this time.
 pub(super) const RECENT_MS: Millis = 10 * 60_000;
@@ -206,8 +207,15 @@ impl RecentEvents {
 
     /// The problem of the recent unclean elections.
     pub(super) fn unclean_elections_problem(&self, now: Millis) -> Option<Diagnosis> {
-        let problem = self.unclean_partitions.to_problem(ProblemKind::UncleanElections);
-        problem.filter(|_| now - self.last_unclean_time <= RECENT_MS)
+        let remaining_ms = RECENT_MS - (now - self.last_unclean_time);
+        if remaining_ms < 0 {
+            return None;
+        }
+        let fact = format!(
+            "After a power loss, even equal logs can lack the newest records. This warning ends in {}.",
+            time_left_text(remaining_ms.min(RECENT_MS))
+        );
+        Some(self.unclean_partitions.to_problem(ProblemKind::UncleanElections)?.state([fact]))
     }
 }
 

@@ -85,6 +85,9 @@ remedy_actions! {
         "If {controller} still {has its disk|have their disks}, stop {it|all of them}, mount {that disk|these disks} or correct log.dirs, and start {it|them}.";
     CorrectVoters, "correct_voters", Harmless,
         "Give all voters the same controller.quorum.voters or --initial-controllers, and restart those that you change. {detail}";
+    CorrectMovedController, "correct_moved_controller", Harmless,
+        "If {controller} has moved alone, give it the present addresses of the other voters in controller.quorum.voters, and \
+         restart it. Its log has {detail}. Do not do that on a copy of a cluster, or if all voters have moved.";
     ReplaceControllerDirectory, "replace_controller_directory", Fallback,
         "If the data of {controller} is lost or damaged, let {it|one at a time} copy the metadata again: see docs/lost-controller.md.";
     RemoveController, "remove_controller", Fallback,
@@ -126,6 +129,9 @@ remedy_actions! {
     CheckBrokers, "check_brokers", Harmless,
         "Check whether {broker} {runs|run}. If {it|one} does not, start it. If it does, see its log, and check its connection to the controllers.",
         step: "Start {broker}, or check {its connection|their connections} to the controllers.";
+    SetBootstrapServers, "set_bootstrap_servers", Harmless,
+        "Set controller.quorum.bootstrap.servers={detail} on {broker}, and start or restart {it|them}. A changed \
+         controller.quorum.voters is not enough.";
     CorrectBrokerLogin, "correct_broker_login", Harmless,
         "Logins from the {host|hosts} of {broker} fail, and the log of the leader says why. If {it runs|they run}, correct the password, \
          the certificate or the security protocol, and restart {it|them}. If {it|one} is down, start it.";
@@ -137,6 +143,9 @@ remedy_actions! {
         "{Broker} {runs: wait until it has|run: wait until they have} caught up. If {it does not, see its log|they do not, see their logs}, \
          and check the network to the leaders.",
         step: "Wait until {broker} {has|have} caught up, or check {its log|their logs} and the network.";
+    ReplaceStandIns, "replace_stand_ins", Harmless,
+        "Replicas cannot catch up, because {broker} {is a stand-in, which stores|are stand-ins, which store} no records. Start \
+         {a Kafka broker with its id|Kafka brokers with their ids}.";
     RaiseThrottle, "raise_throttle", Harmless,
         "A replication throttle on {broker} delays the replicas. Unless it is intended, raise it{| on each}, in bytes per second: {command}.",
         command: "kafka-configs.sh --bootstrap-server BROKER --alter --entity-type brokers --entity-name {id} \
@@ -174,6 +183,10 @@ remedy_actions! {
     EndDemotion, "end_demotion", Harmless,
         "After the maintenance, use {command}.",
         command: "yakt demote {id} --cancel";
+    AllowLogQueries, "allow_log_queries", Harmless,
+        "Let the controllers ask {broker} for {its|their} logs, so that they can elect on their own. On a controller, {command} \
+         checks the connection and the login.",
+        command: "yakt doctor FILE";
     ShowElection, "show_election", Harmless,
         "If this lasts, {command} shows the candidates and what an election could lose.",
         command: "yakt elect",
@@ -204,7 +217,7 @@ remedy_actions! {
         command: "kafka-storage.sh format -t {detail} -c FILE --no-initial-controllers";
     AllowInternalTopic, "allow_internal_topic", Harmless, "{detail}";
     InformTopicOwners, "inform_topic_owners", Harmless,
-        "Inform the owners of the topics. {command} shows the elections. This problem ends 10 minutes after the last one.",
+        "Inform the owners of the topics. {command} shows the elections.",
         command: "yakt tail";
     ShowMoves, "show_moves", Harmless,
         "{command} shows the reasons and their remedies.",

@@ -9,6 +9,7 @@ use kafka_protocol::error::ResponseError;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::pending_election::PendingElection;
 use super::possible_loss::PossibleLoss;
 use super::{Candidate, Candidates, ElectionOutcome, UncleanElection, replica_answers};
 use crate::ids::{ApiKey, BrokerId, Millis, PartitionIndex};
@@ -26,6 +27,9 @@ const LISTED_MAX: usize = 1_000;
 const NAMED_MAX: usize = 1_000;
 /// Most partitions that one decision looks at. Of these, at most [`RECORDS_PER_DECISION_MAX`] are offline.
 const SCANNED_MAX: usize = 100_000;
+/// The text of each partition begins so if a changed directory keeps it offline.
+pub(crate) const CHANGED_DIRECTORY_TEXT: &str = "A replica with a new log directory has its records if its files were moved \
+    there, and is empty otherwise. The others delete what the leader lacks, so find out which broker has the records.";
 
 /// Selects partitions without a leader, and their new leader. A leader refuses an option that it does not know.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -67,6 +71,15 @@ pub(crate) struct PartitionElection {
     pub(crate) candidates: Vec<ElectionCandidate>,
     /// The brokers that an automatic election waits for.
     pub(crate) waits_for: Vec<i32>,
+    /// What it waits for: `answers`, `brokers`, `log_directories`, `unclean_election`, `decision`, or an `election` that is due.
+    #[serde(default)]
+    pub(crate) wait: String,
+    /// The most milliseconds until that wait ends; null if it has no time limit.
+    #[serde(default)]
+    pub(crate) wait_ms: Option<i64>,
+    /// That wait and its end, in sentences.
+    #[serde(default)]
+    pub(crate) wait_text: String,
     /// The new leader; null if the partition stays offline.
     pub(crate) leader: Option<i32>,
     /// Whether the new leader may lack acknowledged records that another replica has.
@@ -155,13 +168,10 @@ impl ElectRequest {
             let partition = view.to_owned();
             let answers = replica_answers(ctx, &partition);
             let candidates = Candidates::of(ctx, &LeaderEligibility::of(ctx), &partition, &answers);
-            let kafkas_choice = |election| {
-                let eligibility = LeaderEligibility::of(ctx).without_comparison();
-                let record =
-                    eligibility.change(view.topic(), &partition, |it| it.election = election);
-                record.map(|it| BrokerId(it.leader)).filter(|leader| leader.0 >= 0)
-            };
-            let outcome = match kafkas_choice(Election::Unclean) {
+            let kafkas_rules = LeaderEligibility::of(ctx).without_comparison();
+            let record =
+                kafkas_rules.change(view.topic(), &partition, |it| it.election = Election::Unclean);
+            let outcome = match record.map(|it| BrokerId(it.leader)).filter(|it| it.0 >= 0) {
                 Some(broker) if candidates.find(broker).is_some_and(|it| it.is_complete) => {
                     ElectionOutcome::Leader(broker)
                 }
@@ -178,14 +188,8 @@ impl ElectRequest {
             report.leader_count += usize::from(choice.is_ok());
             report.at_risk_count += usize::from(is_at_risk(&choice));
             if report.partitions.len() < LISTED_MAX && may_describe(view.topic_name()) {
-                let automatic_outcome =
-                    candidates.elect(kafkas_choice(Election::Online), UncleanElection::Forbidden);
-                report.partitions.push(describe_election(
-                    view,
-                    &candidates,
-                    automatic_outcome,
-                    &choice,
-                ));
+                let pending = PendingElection::of(ctx, &LeaderEligibility::of(ctx), view);
+                report.partitions.push(describe_election(view, &candidates, &pending, &choice));
             }
         }
         Ok(Decision::write(records, slice))
@@ -279,28 +283,21 @@ fn is_at_risk(choice: &LeaderChoice) -> bool {
 }
 
 fn changed_directory_text(candidates: &Candidates<'_>) -> String {
-    let text = "A replica with a new log directory has its records if its files were moved there, and is empty \
-        otherwise. The others delete what the leader lacks, so find out which broker has the records. Then you must name \
-        that broker";
+    let text = format!("{CHANGED_DIRECTORY_TEXT} Then you must name that broker");
     match candidates.iter().find(|replica| replica.is_last_leader) {
         Some(Candidate { broker: BrokerId(id), .. }) => {
             format!("{text}. Broker {id} was the last leader, so name it if it has kept its files")
         }
-        None => text.to_owned(),
+        None => text,
     }
 }
 
 fn describe_election(
     view: PartitionView<'_>,
     candidates: &Candidates<'_>,
-    automatic_outcome: ElectionOutcome,
+    pending: &PendingElection,
     choice: &LeaderChoice,
 ) -> PartitionElection {
-    let waits_for = match automatic_outcome {
-        ElectionOutcome::Leader(_) => Vec::new(),
-        ElectionOutcome::LimitedWait(wait) => wait.brokers,
-        ElectionOutcome::UnlimitedWait(brokers) => brokers,
-    };
     let text = match choice {
         Ok((leader, loss)) => loss.text(*leader),
         Err(Obstacle::NoneRunning) => "No replica is running".to_owned(),
@@ -325,7 +322,10 @@ fn describe_election(
         topic: view.topic_name().to_owned(),
         partition: view.index(),
         candidates: candidates.iter().map(candidate).collect(),
-        waits_for: waits_for.iter().map(|id| id.0).collect(),
+        waits_for: pending.awaited.iter().map(|id| id.0).collect(),
+        wait: pending.kind.name().to_owned(),
+        wait_ms: pending.remaining_ms,
+        wait_text: pending.text("It", 1),
         leader: choice.as_ref().ok().map(|(leader, _)| leader.0),
         is_at_risk: is_at_risk(choice),
         offsets_lost: choice.as_ref().map_or(0, |(_, loss)| loss.records),

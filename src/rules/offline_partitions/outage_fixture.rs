@@ -8,13 +8,14 @@ use kafka_protocol::messages::assign_replicas_to_dirs_request::{
 };
 use kafka_protocol::messages::{AssignReplicasToDirsRequest, ElectLeadersRequest};
 
-use super::awaited_brokers;
 use super::election_plan::{ElectCursor, ElectRequest, PartitionElection};
+use super::pending_election::PendingElection;
 use crate::features::{ELR_VERSION, METADATA_VERSION_DEFAULT};
 use crate::ids::{BrokerEpoch, BrokerId, Epoch, Uuid};
 use crate::image::{PartitionCursor, PartitionView};
 use crate::records::RegisterBrokerRecord;
 use crate::records::batch::Batch;
+use crate::rules::leader_eligibility::LeaderEligibility;
 use crate::rules::replica_logs::isr_history::IsrHistory;
 use crate::rules::replica_logs::log_search::{DivergingEpoch, LogSearch};
 use crate::rules::replica_logs::{LogQuery, QueryFailure, QueryResult};
@@ -172,7 +173,8 @@ impl Outage {
 
     /// The brokers that the status names.
     pub(super) fn awaited_brokers(&self) -> Vec<i32> {
-        raw_ids(&awaited_brokers(&self.cluster.decision_context(0).view, self.view()))
+        let ctx = self.cluster.decision_context(0);
+        raw_ids(&PendingElection::of(&ctx, &LeaderEligibility::of(&ctx), self.view()).named)
     }
 
     /// Returns the error code of the request.

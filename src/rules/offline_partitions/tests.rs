@@ -13,6 +13,7 @@ use crate::rules::{BrokerChangePlan, LeaderSoftState};
 mod changed_files;
 mod changed_setting;
 mod killed_brokers;
+mod pending_elections;
 
 const SHORT: Replica = Log(0, &[(0, 50)]);
 const FULL: Replica = Log(0, &[(0, 100)]);

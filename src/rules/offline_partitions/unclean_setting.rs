@@ -8,20 +8,27 @@
 //! moment could erase the records of a broker that is about to return, and that Kafka would elect.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use crate::ids::{ConfigResource, Millis, Offset, Stamp};
 use crate::image::{Image, Partition};
 use crate::rules::DecisionContext;
 use crate::rules::configs::UNCLEAN_LEADER_ELECTION_ENABLE;
+use crate::rules::partition_change::{Election, PartitionChange};
 use crate::rules::replica_logs::isr_history::IsrHistory;
+use crate::time_and_random::Ticks;
 
 /// Most checks that are remembered. An election that waits for longer counts from the oldest one.
 const CHECKS_MAX: usize = 4_096;
 
-/// The moments of this leadership at which Kafka would have checked all offline partitions, each
-/// with the last offset of that time.
+/// The moments of this leadership at which Kafka checks all offline partitions.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct UncleanChecks(VecDeque<Stamp>);
+pub(crate) struct UncleanChecks {
+    /// The past ones, each with the last offset of that time.
+    past: Arc<VecDeque<Stamp>>,
+    /// The next periodic check, if there are any. No election depends on it; it is only shown.
+    pub(crate) next_at: Option<Ticks>,
+}
 
 /// Since when a setting that allows unclean elections applies to an offline partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,14 +43,15 @@ pub(crate) enum UncleanSince {
 
 impl UncleanChecks {
     pub(crate) fn note(&mut self, image: &Image, now: Millis) {
-        if self.0.len() == CHECKS_MAX {
-            self.0.pop_front();
+        let past = Arc::make_mut(&mut self.past);
+        if past.len() == CHECKS_MAX {
+            past.pop_front();
         }
-        self.0.push_back(Stamp { offset: image.end_offset() - 1, time: now });
+        past.push_back(Stamp { offset: image.end_offset() - 1, time: now });
     }
 
     fn first_since(&self, offset: Offset) -> Option<Stamp> {
-        self.0.get(self.0.partition_point(|check| check.offset < offset)).copied()
+        self.past.get(self.past.partition_point(|check| check.offset < offset)).copied()
     }
 }
 
@@ -66,6 +74,15 @@ impl UncleanSince {
         let own_check = ctx.soft_state.unclean_checks.first_since(changed_at);
         let logged_check = history.and_then(|it| it.first_check_since(partition, changed_at));
         own_check.into_iter().chain(logged_check).min().map_or(Self::NextCheck, Self::Check)
+    }
+}
+
+/// Keeps an election that runs more often than Kafka's checks from being the first to act on a changed setting.
+pub(crate) fn postpone_until_check(ctx: &DecisionContext<'_>, change: &mut PartitionChange<'_>) {
+    if change.election == Election::Unclean
+        && UncleanSince::of(ctx, change.partition) == UncleanSince::NextCheck
+    {
+        change.election = Election::Online;
     }
 }
 

@@ -71,7 +71,7 @@ impl Candidates<'_> {
     }
 
     /// The time for answers, which counts from the moment when the last replica could be asked.
-    fn query_time_left(&self, unclean: UncleanElection) -> i64 {
+    pub(super) fn query_time_left(&self, unclean: UncleanElection) -> i64 {
         let controller_ms = self.ctx.soft_state.leadership_ms(self.ctx.ticks);
         let running = self.iter().filter(|replica| replica.is_running);
         let queried_ms = running.map(|it| self.unchanged_ms(it)).fold(controller_ms, i64::min);

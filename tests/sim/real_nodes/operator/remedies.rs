@@ -85,7 +85,8 @@ impl Operator<'_> {
             }
 
             // A broker that runs and has no connection says so in its log.
-            StartBrokers | CheckBrokers => self
+            // Simulated brokers have all addresses of the controllers.
+            StartBrokers | CheckBrokers | SetBootstrapServers => self
                 .end_faults(|it| it.hosts.len() == 1 && is_at_target(it) && !is_lost(&it.hosts[0])),
             CheckBrokerHosts | CheckBrokerListeners | WaitForReplicas => {
                 end(|it| it == FaultKind::Cut)

@@ -44,6 +44,7 @@ fn test_of(action: RemedyAction) -> RemedyTest {
         | CorrectControllerIdentity
         | CorrectBrokerLogin
         | CorrectVoters
+        | CorrectMovedController
         | CorrectRegistration
         | RaiseSegmentBytes
         | ShowMoves
@@ -65,9 +66,13 @@ fn test_of(action: RemedyAction) -> RemedyTest {
         | FormatBroker
         | CorrectBrokersControllers
         | CorrectSetting => RealProcesses("tests/system/double_faults/sick_brokers.py"),
-        RaiseThrottle | FinishReassignment | FreeBrokerDiskSpace | ReplaceBrokerCertificate => {
-            RealProcesses("tests/system/double_faults/outages.py")
-        }
+        RaiseThrottle
+        | FinishReassignment
+        | ReplaceStandIns
+        | AllowLogQueries
+        | SetBootstrapServers
+        | FreeBrokerDiskSpace
+        | ReplaceBrokerCertificate => RealProcesses("tests/system/double_faults/outages.py"),
         ElectNamedBroker => RealProcesses("tests/system/double_faults/table_stories.py"),
         CheckLogDirs | ShowElection | ElectLeaders | ReplaceBrokerDisk | InformTopicOwners => {
             RealProcesses("docs/lost-broker.md")
