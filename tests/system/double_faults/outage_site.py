@@ -7,6 +7,7 @@ controllers use, SHARED with the address of a load balancer, and LOCAL at localh
 import itertools
 import json
 import os
+import re
 import shutil
 import struct
 import subprocess
@@ -20,6 +21,7 @@ from confluent_kafka.admin import NewTopic
 
 from harness import clients, frames, network, topic_requests
 from harness.certificates import Authority
+from harness.cluster import free_address
 from harness.node import run_yakt
 from harness.progress import note, until
 from harness.remedies import find_remedy, printed_command
@@ -30,6 +32,8 @@ SETTINGS = {"replica.lag.time.max.ms": 10_000, "leader.imbalance.check.interval.
 SETTINGS |= {"auto.create.topics.enable": "false", "log.segment.delete.delay.ms": 0}
 # Any throttle lets one request pass in each window of 11 s.
 SETTINGS |= {"replica.fetch.max.bytes": 100_000}
+# No periodic check falls into the case that waits for one.
+SETTINGS |= {"unclean.leader.election.interval.ms": 7_200_000}
 # The first consumer creates this topic, while broker 1 is the only one.
 SETTINGS |= {"offsets.topic.replication.factor": 1}
 WAIT_SECONDS = 120
@@ -88,14 +92,29 @@ class Site:
     def port(self, id: int) -> str:
         return self.cluster.broker_addresses[id].rpartition(":")[2]
 
-    def listeners(self, id: int, on_loopback: tuple[str, ...] = ()) -> str:
-        addresses = {"PLAINTEXT": (host_of(id), self.port(id)), "SSL": (host_of(id), TLS_PORT)}
+    def listeners(self, id: int, on_loopback: tuple[str, ...] = (), host: str | None = None) -> str:
+        addresses = {"PLAINTEXT": (host or host_of(id), self.port(id)), "SSL": (host or host_of(id), TLS_PORT)}
         addresses |= {"SHARED": (host_of(1), 9095), "LOCAL": ("localhost", 9096)}
         return ",".join(f"{name}://{'localhost' if name in on_loopback else host}:{port}" for name, (host, port) in addresses.items())
 
-    def advertise(self, id: int, *on_loopback: str) -> None:
-        with open(self.cluster.brokers[id].command[-1], "a") as file:
-            file.write(f"advertised.listeners={self.listeners(id, on_loopback)}\n")
+    def advertise(self, id: int, *on_loopback: str, host: str | None = None) -> None:
+        self.set_key(id, "advertised.listeners", self.listeners(id, on_loopback, host))
+
+    def set_key(self, id: int, key: str, value: str) -> None:
+        """Changes the file of a broker or a controller."""
+        with open(f"{self.cluster.folder}/{id}.properties", "a") as file:
+            file.write(f"{key}={value}\n")
+
+    def move_controller(self, id: int) -> None:
+        """Restarts it on another port."""
+        cluster = self.cluster
+        cluster.controllers[id].terminate()
+        address = cluster.controller_addresses[id] = free_address().replace("127.0.0.1", hosts.CONTROLLER_ADDRESS)
+        cluster.at_controllers = ",".join(cluster.controller_addresses.values())
+        self.set_key(id, "listeners", f"CONTROLLER://{address}")
+        self.set_key(id, "controller.quorum.bootstrap.servers", cluster.at_controllers)
+        cluster.controllers[id].start()
+        self.await_status(f"controller {id} has moved", lambda _: address in self.yakt("status").stdout)
 
     def issue_certificate(self, id: int, seconds: int = 86_400) -> str:
         """Writes the key store of a broker. Only `openssl ca` takes the end of a certificate in seconds."""
@@ -153,6 +172,18 @@ class Site:
     def await_note(self, text: str) -> None:
         self.await_status(f"the note '{text}'", lambda it: not self.has_problem(it) and text in str(it.get("notes")))
 
+    def await_wait(self, topic: str, pattern: str) -> None:
+        """Waits until the status, the plan and the log all say that partitions wait for this."""
+
+        def says_so(text: str) -> bool:
+            return bool(re.search(f"waits? {pattern}", text))
+
+        self.await_status(f"partitions wait {pattern}", lambda it: says_so(it["causes"].get("offline_partitions", "")))
+        plan = self.yakt("elect", "--topic", topic).stdout
+        note(plan)
+        assert says_so(plan)
+        assert says_so(Path(self.cluster.controllers[self.cluster.wait_for_leader()].log).read_text())
+
     def await_remedy(self, action: str, targets: list[int]) -> dict:
         """Waits until this is the first step."""
         remedy = {}
@@ -172,8 +203,14 @@ class Site:
 
     def measure_disks(self) -> str:
         """Asks a follower for /v1/disks, as the console does."""
+        return self.ask_follower("/v1/disks")
+
+    def post_record(self, path: str, record: str, **fields: object) -> dict:
+        return json.loads(self.ask_follower(path, "-d", json.dumps({"name": record, "fields": fields})))
+
+    def ask_follower(self, path: str, *options: str) -> str:
         follower = next(id for id in self.cluster.controllers if id != self.cluster.leader())
-        command = ["curl", "-fsS", "--noproxy", "*", f"http://{self.cluster.http[follower]}/v1/disks"]
+        command = ["curl", "--fail-with-body", "-sS", "--noproxy", "*", *options, f"http://{self.cluster.http[follower]}{path}"]
         return subprocess.check_output([*hosts.command_prefix(hosts.CONTROLLER_HOST), *command], text=True)
 
     def connect_to_leader(self) -> frames.Connection:

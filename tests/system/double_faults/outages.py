@@ -7,16 +7,19 @@ another one than the outage needs, if a healthy cluster has a problem or a note,
 """
 
 import os
+import re
 import shutil
+import subprocess
 import sys
 import time
 from pathlib import Path
 
 import hosts
-from outage_site import BROKERS, RECORDS_PER_PARTITION, WAIT_SECONDS, Site
+from outage_site import BROKERS, RECORDS_PER_PARTITION, TLS_PORT, WAIT_SECONDS, Site, host_of
 
+from harness import clients, network
 from harness.namespaces import Net
-from harness.node import run_yakt
+from harness.node import YAKT, run_yakt
 from harness.progress import note, say, until
 from harness.remedies import printed_command
 from harness.stock import StockCluster
@@ -134,6 +137,113 @@ def loopback_for_all(site: Site, topic: str) -> None:
     site.restart(2)
 
 
+def broker_with_another_address(site: Site, topic: str) -> None:
+    """Its file still has the former address of its host, which now belongs to that of the clients."""
+    site.create(topic, SPREAD)
+    site.advertise(2, host=network.address(0))
+    site.restart(2)
+    site.await_leader(topic, 2)
+    assert not site.write(topic, seconds=FAILURE_SECONDS)
+    cause = f"Broker 2 sends its heartbeats from {host_of(2)}, but advertises"
+    text = site.await_status("the leader is isolated", lambda it: cause in it["causes"].get("isolated_leaders", ""))
+    assert "firewall" not in text
+    site.await_remedy("correct_broker_address", [2])
+    site.advertise(2)
+    site.restart(2)
+
+
+def unclean_elections_switched_on(site: Site, topic: str) -> None:
+    site.create(topic, [[1, 2]], min_insync_replicas=1)
+    site.cluster.brokers[2].terminate()
+    assert site.write(topic)
+    site.cluster.brokers[1].terminate()
+    site.start(2)
+    site.await_wait(topic, "for broker 1, or for your decision, without a time limit")
+    clients.alter(site.servers(), "TOPIC", topic, "unclean.leader.election.enable", "true")
+    site.await_wait(topic, r"for broker 1 at most \d h.* more, and then gets an unclean election")
+    site.await_remedy("start_brokers", [1])
+    site.start(1)
+
+
+def broker_does_not_boot(site: Site, topic: str) -> None:
+    """Broker 1 fails first. Then all other nodes lose power, so that no controller sees their hosts survive."""
+    site.create(topic, SPREAD)
+    site.cluster.brokers[1].kill()
+    site.await_status("broker 1 is fenced", lambda it: "fenced_brokers" in str(it["problems"]))
+    for node in [*site.cluster.controllers.values(), site.cluster.brokers[2], site.cluster.brokers[3]]:
+        node.kill()
+    for node in site.cluster.controllers.values():
+        node.start(wait=False)
+    site.cluster.wait_for_leader()
+    site.start(2, 3)
+    site.await_wait(topic, r"for broker 1 at most [3-5] min.* more, and then gets? a leader")
+    site.await_remedy("check_brokers", [1])
+    site.start(1)
+    site.past_problem = "unclean_elections"
+    site.await_status("the warning has an end", lambda it: "This warning ends in" in it["causes"].get("unclean_elections", ""))
+
+
+def new_disks_behind_firewall(site: Site, topic: str) -> int:
+    site.create(topic, SPREAD * 7)
+    rule = f"tcp dport {TLS_PORT} drop"
+    site.cluster.brokers[3].terminate()
+    hosts.set_firewall(3, rule)
+    site.start(3)
+    site.await_note(f"it cannot connect to broker 3 at {host_of(3)}:{TLS_PORT}")
+    for id in BROKERS:
+        site.cluster.brokers[id].terminate()
+        site.replace_disks(id)
+        hosts.set_firewall(id, rule)
+    site.start(*BROKERS)
+    site.await_wait(topic, "for your decision, without a time limit")
+    assert "Ask again" not in site.yakt("status", "--verbose").stdout
+    assert site.yakt("elect", "--topic", topic).stdout.count("A replica with a new log directory") == 1
+    remedy = site.await_remedy("allow_log_queries", [*BROKERS])
+    command = printed_command(remedy, FILE=f"{site.cluster.folder}/3001.properties").split()
+    command = [*hosts.command_prefix(hosts.CONTROLLER_HOST), YAKT, *command[1:]]
+    doctor = subprocess.run(command, check=False, capture_output=True, text=True)
+    assert "cannot be asked for" in doctor.stdout, doctor.stdout
+    for id in BROKERS:
+        hosts.set_firewall(id)
+    site.past_problem = "unclean_elections"
+    return len(SPREAD) * 7 * RECORDS_PER_PARTITION
+
+
+def broker_follows_stand_in(site: Site, topic: str) -> None:
+    for id in (2, 3):
+        site.cluster.brokers[id].terminate()
+        site.cluster.tools(f"kafka-cluster unregister --bootstrap-server {site.servers()} --id {id}")
+        site.replace_disks(id)
+        host, port = site.cluster.controller_addresses[3001].split(":")
+        site.post_record("/register_broker", "RegisterBrokerRecord", brokerId=id, brokerHost=host, brokerPort=int(port))
+    topic_id = site.post_record("/create_topic", "TopicRecord", name=topic)["topicUUID"]
+    site.post_record("/create_partition", "PartitionRecord", topicUUID=topic_id, partitionId=0, replicas=[2, 3], ISR=[2, 3])
+    site.partition_counts[topic] = 1
+    site.start(2)
+    site.await_remedy("replace_stand_ins", [3])
+    assert "Wait until" not in site.yakt("status").stdout
+    site.start(3)
+    # These ids have belonged to Kafka brokers before.
+    site.past_problem = "unclean_elections"
+    assert site.write(topic)
+
+
+def controllers_get_new_addresses(site: Site, topic: str) -> None:
+    """The brokers are down meanwhile, and get the new addresses only in controller.quorum.voters."""
+    site.create(topic, SPREAD)
+    for id in BROKERS:
+        site.cluster.brokers[id].terminate()
+    for id in site.cluster.controllers:
+        site.move_controller(id)
+    for id in BROKERS:
+        site.set_key(id, "controller.quorum.bootstrap.servers", "")
+        site.set_key(id, "controller.quorum.voters", site.cluster.static_voters())
+    setting = re.search(r"(controller\S+)=(\S+)", site.await_remedy("set_bootstrap_servers", [*BROKERS])["text"])
+    for id in BROKERS:
+        site.set_key(id, *setting.groups())
+    site.start(*BROKERS)
+
+
 def forgotten_throttle(site: Site, topic: str) -> None:
     site.create(topic, [[1, 2, 3]], follower_replication_throttled_replicas="0:3")
     site.set_throttle(3, "1")
@@ -215,7 +325,8 @@ CASES = [
     *(shared_and_local_listeners, single_replicas, rolling_restart, restart_of_all),
     *(cut_off_broker, removed_without_draining, minimum_of_three, full_broker, loopback_for_clients, loopback_for_all),
     *(forgotten_throttle, throttled_single_replica, expired_certificate, lost_single_replica, kill_of_all),
-    *(full_disk_on_each_broker, drained_broker),
+    *(broker_with_another_address, unclean_elections_switched_on, full_disk_on_each_broker, broker_does_not_boot),
+    *(new_disks_behind_firewall, broker_follows_stand_in, controllers_get_new_addresses, drained_broker),
 ]
 
 
