@@ -15,11 +15,11 @@ use crate::client::broker_client::BrokerConnector;
 use crate::controller::large_reads::LargeReadQueue;
 use crate::environment::spawn_blocking;
 use crate::feed::PublishedState;
-use crate::ids::{BrokerId, Offset};
-use crate::image::Image;
+use crate::ids::{BrokerEpoch, BrokerId, Offset};
+use crate::image::{BrokerRegistration, Image};
 use crate::observations::NodeObservations;
 use crate::rules::replica_logs::isr_history::IsrHistory;
-use crate::rules::replica_logs::{LogQuery, QueryResult, ReplicaLogs};
+use crate::rules::replica_logs::{LogQuery, PackedQueries, QueryResult, ReplicaLogs};
 use crate::settings::Settings;
 use crate::sockets::open_files::OpenFileBudget;
 use crate::time_and_random::Clock;
@@ -47,8 +47,8 @@ pub(super) struct ReplicaLogQueries {
     logs: watch::Sender<Arc<ReplicaLogs>>,
 }
 
-/// The answers of a broker, with the image from which its queries were made.
-type BrokerResult = (Image, BrokerId, Vec<(LogQuery, QueryResult)>);
+/// The answers of a broker, with the epoch of the process that was asked.
+type BrokerResult = (BrokerEpoch, BrokerId, Vec<(LogQuery, QueryResult)>);
 
 /// The queries whose results are not stored yet.
 #[derive(Default)]
@@ -127,9 +127,11 @@ impl ReplicaLogQueries {
         let search =
             spawn_blocking(move || logs.due_queries_except(&searched_image, &busy_brokers, now));
         for (broker, queries) in self.store_results_during(search, open).await.unwrap_or_default() {
+            let Some(registration) = image.broker(broker) else { continue };
+            let registration = Arc::new(BrokerRegistration::clone(registration));
             let mut parts = Vec::new();
             for part in queries {
-                parts.push(self.query_broker(connections, image.clone(), broker, part).boxed());
+                parts.push(self.query_broker(connections, Arc::clone(&registration), part).boxed());
             }
             open.part_counts.insert(broker, parts.len());
             open.results
@@ -159,31 +161,41 @@ impl ReplicaLogQueries {
     async fn query_broker(
         &self,
         connections: &Semaphore,
-        image: Image,
-        id: BrokerId,
-        queries: Vec<LogQuery>,
+        broker: Arc<BrokerRegistration>,
+        queries: PackedQueries,
     ) -> BrokerResult {
         let _permit = connections.acquire().await;
-        let answers = match image.broker(id) {
-            Some(broker) => query_logs(&self.connector, &image, broker, &queries).await,
-            None => Vec::new(),
-        };
-        (image, id, queries.into_iter().zip(answers).collect())
+        // The image of the search is not kept for this. Brokers that register meanwhile change
+        // all partitions, so each old image would be a whole copy.
+        let image = self.published.borrow().image.clone();
+        let mut queries = queries.unpack();
+        queries.retain(|query| {
+            let partition = image.partition(query.topic_id, query.index);
+            partition.is_some_and(|view| view.leader_epoch() == query.leader_epoch)
+        });
+        if queries.is_empty() {
+            return (broker.epoch, broker.id, Vec::new());
+        }
+        let answers = query_logs(&self.connector, &image, &broker, &queries).await;
+        (broker.epoch, broker.id, queries.into_iter().zip(answers).collect())
     }
 
-    async fn store(&self, (image, broker, results): BrokerResult, is_last_part: bool) {
+    async fn store(&self, (epoch, broker, results): BrokerResult, is_last_part: bool) {
         let (mut logs, now) = (ReplicaLogs::clone(&self.logs.borrow()), self.clock.ticks());
+        let was_unavailable = logs.unavailability(broker).is_some();
+        let image = self.published.borrow().image.clone();
         let task = spawn_blocking(move || {
-            let was_unavailable = logs.unavailability(broker).is_some();
-            let has_changed = if is_last_part {
-                logs.add_results(&image, broker, results, now)
-            } else {
-                logs.add_partial_results(&image, broker, results, now)
-            };
-            (has_changed, was_unavailable, logs)
+            let has_changed = logs.add_partial_results((broker, epoch), results, now);
+            // A failure is also logged if its partitions were elected during the query.
+            let mut reason = logs.unavailability(broker).map(str::to_owned);
+            if is_last_part {
+                logs.finish_round(&image, broker, now);
+                reason = logs.unavailability(broker).map(str::to_owned).or(reason);
+            }
+            (has_changed, reason, logs)
         });
-        let Ok((has_changed, was_unavailable, mut logs)) = task.await else { return };
-        if let Some(reason) = logs.unavailability(broker).filter(|_| !was_unavailable) {
+        let Ok((has_changed, reason, mut logs)) = task.await else { return };
+        if !was_unavailable && let Some(reason) = reason {
             tracing::warn!(
                 broker = broker.0,
                 %reason,

@@ -7,6 +7,7 @@
 mod broker_answers;
 pub(crate) mod isr_history;
 pub(crate) mod log_search;
+mod packed_queries;
 mod partition_map;
 mod replica_log;
 
@@ -16,9 +17,10 @@ use std::sync::Arc;
 use self::broker_answers::BrokerAnswers;
 pub(crate) use self::broker_answers::ReplicaAnswer;
 use self::isr_history::IsrHistory;
+pub(crate) use self::packed_queries::PackedQueries;
 pub(crate) use self::replica_log::ReplicaLog;
 use super::leader_eligibility::is_online;
-use crate::ids::{BrokerId, Epoch, PartitionIndex, TopicId, directory};
+use crate::ids::{BrokerEpoch, BrokerId, Epoch, PartitionIndex, TopicId, directory};
 use crate::image::{Image, PartitionView};
 use crate::time_and_random::Ticks;
 
@@ -89,18 +91,19 @@ impl ReplicaLogs {
     /// The queries that are due, by broker: for the running replicas of partitions with several replicas and no leader.
     pub fn due_queries(&self, image: &Image, now: Ticks) -> BTreeMap<BrokerId, Vec<LogQuery>> {
         let parts = self.due_queries_except(image, &BTreeSet::new(), now);
-        parts.into_iter().map(|(broker, parts)| (broker, parts.concat())).collect()
+        let unpack = |parts: Vec<_>| parts.into_iter().flat_map(PackedQueries::unpack).collect();
+        parts.into_iter().map(|(broker, parts)| (broker, unpack(parts))).collect()
     }
 
     /// The queries that are due, without those for brokers that are being asked already. Each
-    /// part fits into one request, and its memory is freed with its answers.
+    /// part fits into one request.
     pub(crate) fn due_queries_except(
         &self,
         image: &Image,
         busy_brokers: &BTreeSet<BrokerId>,
         now: Ticks,
-    ) -> BTreeMap<BrokerId, Vec<Vec<LogQuery>>> {
-        let mut queries: BTreeMap<BrokerId, Vec<Vec<LogQuery>>> = BTreeMap::new();
+    ) -> BTreeMap<BrokerId, Vec<PackedQueries>> {
+        let mut queries: BTreeMap<BrokerId, Vec<PackedQueries>> = BTreeMap::new();
         if image.brokers().all(|broker| !broker.is_active() || busy_brokers.contains(&broker.id)) {
             return queries;
         }
@@ -170,30 +173,35 @@ impl ReplicaLogs {
         results: impl IntoIterator<Item = (LogQuery, QueryResult)>,
         now: Ticks,
     ) -> bool {
-        let has_changed = self.add_partial_results(image, broker, results, now);
-        if let Some(answers) = self.brokers.get_mut(&broker) {
-            Arc::make_mut(answers).finish_round(image, now);
-        }
+        let Some(registration) = image.broker(broker) else { return false };
+        let has_changed = self.add_partial_results((broker, registration.epoch), results, now);
+        self.finish_round(image, broker, now);
         has_changed
     }
 
-    /// Stores results while further queries to this broker are open. It does not visit the other
-    /// answers, of which there can be a million; [`Self::add_results`] does so for the last part.
+    /// Stores results of this process of a broker. It does not visit the other answers, of which
+    /// there can be a million; [`Self::finish_round`] does so after the last part.
     pub(crate) fn add_partial_results(
         &mut self,
-        image: &Image,
-        broker: BrokerId,
+        (broker, broker_epoch): (BrokerId, BrokerEpoch),
         results: impl IntoIterator<Item = (LogQuery, QueryResult)>,
         now: Ticks,
     ) -> bool {
-        let Some(registration) = image.broker(broker) else { return false };
         let answers = Arc::make_mut(self.brokers.entry(broker).or_default());
-        answers.set_process(registration.epoch);
+        answers.set_process(broker_epoch);
         let mut has_changed = false;
         for (query, result) in results {
             has_changed |= answers.add_result(query, result, now);
         }
         has_changed
+    }
+
+    /// Frees the answers of this broker for partitions that have been elected or deleted, and
+    /// decides when its failed queries are repeated.
+    pub(crate) fn finish_round(&mut self, image: &Image, broker: BrokerId, now: Ticks) {
+        if let Some(answers) = self.brokers.get_mut(&broker) {
+            Arc::make_mut(answers).finish_round(image, now);
+        }
     }
 
     /// Whether nothing is stored.
@@ -220,12 +228,10 @@ impl ReplicaLogs {
     }
 }
 
-fn add_to_last_part(parts: &mut Vec<Vec<LogQuery>>, query: LogQuery) {
+fn add_to_last_part(parts: &mut Vec<PackedQueries>, query: LogQuery) {
     match parts.last_mut() {
-        Some(part) if part.len() < PARTITIONS_PER_REQUEST_MAX => part.push(query),
-        // A part that grows by doubling would take the memory of 8,192 queries.
-        Some(_) => parts.push_mut(Vec::with_capacity(PARTITIONS_PER_REQUEST_MAX)).push(query),
-        None => parts.push(vec![query]),
+        Some(part) if part.count() < PARTITIONS_PER_REQUEST_MAX => part.push(query),
+        _ => parts.push_mut(PackedQueries::default()).push(query),
     }
 }
 
@@ -283,11 +289,12 @@ mod tests {
         let (broker, key) = (BrokerId(1), (topic_id("a"), 0));
         let query = LogQuery { topic_id: key.0, index: 0, leader_epoch: 0, compared_epoch: None };
         let mut logs = ReplicaLogs::default();
-        logs.add_partial_results(&image, broker, [(query, Ok(ReplicaLog::default()))], Ticks(0));
+        let process = (broker, image.broker(broker).unwrap().epoch);
+        logs.add_partial_results(process, [(query, Ok(ReplicaLog::default()))], Ticks(0));
         assert!(logs.answer(&image, broker, key, 0).log().is_some());
 
         let refusal = (LogQuery { leader_epoch: 2, ..query }, Err(QueryFailure::refused("no")));
-        logs.add_partial_results(&image, broker, [refusal], Ticks(0));
+        logs.add_partial_results(process, [refusal], Ticks(0));
         assert_eq!(
             [0, 2].map(|epoch| logs.answer(&image, broker, key, epoch).last_log),
             [None, None]
