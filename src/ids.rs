@@ -62,7 +62,7 @@ pub mod directory {
     /// The directory failed.
     pub const LOST: Uuid = Uuid::from_u128(2);
     /// YAKt's mark for a replica whose directory has changed while it was in the ELR, or its partition had no leader. To Kafka
-    /// it is a directory that is not online.
+    /// it is a directory that is not online. It is read through `image/partition_marks.rs`.
     pub(crate) const REPLACED: Uuid = Uuid::from_bytes(*b"yakt-replaced-id");
 
     /// Whether Kafka reserves this id.

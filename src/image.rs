@@ -39,6 +39,7 @@ mod changes_timeline;
 mod partitions_by_broker;
 mod broker_and_dir_numbers;
 mod topic_name_index;
+pub(crate) mod partition_marks;
 mod partition_table;
 mod persistent_vector;
 mod queries;

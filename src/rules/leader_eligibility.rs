@@ -261,8 +261,10 @@ impl<'a> LeaderEligibility<'a> {
         };
         let soft_state = self.ctx.soft_state;
         let is_failing = |id| !self.should_ignore_plans && soft_state.is_failing(broker, id);
-        let is_online =
-            |id| id == directory::REPLACED || (is_online(registration, id) && !is_failing(id));
+        let is_online = |id| {
+            (is_online(registration, id) && !is_failing(id))
+                || partition.has_replaced_directory(broker)
+        };
         let is_active = if self.should_ignore_plans {
             registration.is_active()
         } else {
@@ -342,9 +344,11 @@ pub(super) fn offline_replicas_among<'a>(
     let lists = is_affected.then(|| (partition.replicas(), partition.directories()));
     lists.into_iter().flat_map(move |(replicas, directories)| {
         (0..replicas.len()).filter_map(move |index| {
-            let directory = *directories.get(index).filter(|id| **id != directory::REPLACED)?;
+            let directory = *directories.get(index)?;
             let broker = active_broker(replicas[index])?;
-            (!is_online(broker, directory)).then_some((broker.id, directory))
+            let is_offline =
+                !is_online(broker, directory) && !partition.has_replaced_directory(broker.id);
+            is_offline.then_some((broker.id, directory))
         })
     })
 }

@@ -12,7 +12,7 @@
 //! | a replica that may have records, if Kafka's choice has changed its directory and has reported no record | Kafka's choice and each such replica answer, or an operator elects |
 //!
 //! Two marks in Kafka's records carry over a failover what a registration has shown. A replica whose directory has changed
-//! has the directory [`directory::REPLACED`]. Its log may be empty or complete, so the mark delays elections and decides
+//! has the directory `directory::REPLACED`. Its log may be empty or complete, so the mark delays elections and decides
 //! none. Without ELR, a partition whose last replica in sync has shut down uncleanly is *recovering* before it has a leader.
 
 mod candidates;
@@ -34,7 +34,8 @@ use super::DecisionContext;
 use super::leader_eligibility::is_online;
 use super::partition_change::last_known_leader;
 use super::replica_logs::ReplicaLog;
-use crate::ids::{BrokerId, Offset, Uuid, directory};
+use crate::ids::{BrokerId, Offset, Uuid};
+use crate::image::partition_marks::{LastKnownElr, contains_replaced_directory};
 use crate::image::{Partition, PartitionView};
 use crate::refusal::Refusal;
 
@@ -291,7 +292,7 @@ pub(crate) fn logs_are_awaited() -> Refusal {
 pub(super) fn may_need_comparison(view: PartitionView<'_>) -> bool {
     (view.isr_count() == 0 && view.elr().is_empty())
         || view.recovering()
-        || view.directories().contains(&directory::REPLACED)
+        || contains_replaced_directory(&view.directories())
 }
 
 /// Whether a broker that assigns a replica to an online directory no longer has the directory that held it before.
@@ -330,13 +331,14 @@ fn is_clean(partition: &Partition, broker: BrokerId) -> bool {
 }
 
 fn is_marked(partition: &Partition, broker: BrokerId) -> bool {
-    partition.directory(broker) == Some(directory::REPLACED)
+    partition.has_replaced_directory(broker)
 }
 
 /// The replica that has led last. Without ELR it stays in the ISR.
 fn last_leader(partition: &Partition) -> Option<BrokerId> {
-    match (&partition.isr[..], &partition.last_known_elr[..]) {
-        ([leader], _) | ([], [leader] | [leader, _]) => Some(*leader),
+    match partition.isr[..] {
+        [leader] => Some(leader),
+        [] => LastKnownElr::from_list(&partition.last_known_elr).map(|elr| elr.last_leader),
         _ => None,
     }
 }

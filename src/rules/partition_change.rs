@@ -23,6 +23,7 @@ use crate::features::gate;
 use crate::ids::{BrokerId, NO_BROKER, Uuid, directory};
 use crate::image::Partition;
 use crate::image::partition::NO_LEADER_CHANGE;
+use crate::image::partition_marks::{LastKnownElr, contains_replaced_directory};
 use crate::records::PartitionChangeRecord;
 
 /// The allowed type of election.
@@ -273,7 +274,7 @@ impl<'a> PartitionChange<'a> {
 
     /// Whether the directory of this replica has changed, and it has not caught up with a leader since.
     fn is_marked(&self, replica: BrokerId) -> bool {
-        self.partition.directory(replica) == Some(directory::REPLACED)
+        self.partition.has_replaced_directory(replica)
             && !(self.partition.leader.is_some() && self.isr.contains(&replica))
     }
 
@@ -370,7 +371,7 @@ impl<'a> PartitionChange<'a> {
         }
     }
 
-    /// Stores that Kafka would elect this member of the ELR now, while YAKt waits. See [`last_known_leader`].
+    /// Stores that Kafka would elect this member of the ELR now, while YAKt waits. See [`LastKnownElr`].
     fn store_deferred_leader(
         &self,
         record: &mut PartitionChangeRecord,
@@ -383,8 +384,10 @@ impl<'a> PartitionChange<'a> {
             return;
         }
         let stored = record.last_known_elr.as_ref().unwrap_or(&self.partition.last_known_elr);
-        let last_leader = stored.first().copied().filter(|id| *id != deferred_leader);
-        let target: Vec<BrokerId> = last_leader.into_iter().chain([deferred_leader]).collect();
+        let last_leader =
+            LastKnownElr::from_list(stored).map_or(deferred_leader, |elr| elr.last_leader);
+        let deferred = (deferred_leader != last_leader).then_some(deferred_leader);
+        let target = LastKnownElr { last_leader, deferred }.to_list();
         record.last_known_elr = (target != self.partition.last_known_elr).then_some(target);
     }
 
@@ -399,7 +402,7 @@ impl<'a> PartitionChange<'a> {
         // The mark ends when the replica can copy from a leader, and is not in the ELR. A broker with several directories
         // then reports the right one again, because it sees that the assignment has changed.
         let has_mark_to_clear =
-            has_leader && current_partition.directories.contains(&directory::REPLACED);
+            has_leader && contains_replaced_directory(&current_partition.directories);
         let target_directory = |replica: &BrokerId| match self.replica_directory(*replica, ctx) {
             directory::REPLACED if has_leader && !elr.contains(replica) => {
                 (ctx.default_directory)(*replica)
@@ -444,17 +447,11 @@ struct ElectionResult {
 }
 
 /// The replica that Kafka elects if the ISR and the ELR are empty: the last one that it has elected.
-///
-/// Kafka stores only that replica as the last known ELR. If YAKt defers the election of a member of the ELR, because its
-/// directory has changed, it stores that member behind the replica that has really led.
 pub(super) fn last_known_leader(partition: &Partition) -> Option<BrokerId> {
-    match partition.last_known_elr[..] {
-        [leader] => Some(leader),
-        [_, deferred] if partition.directory(deferred) == Some(directory::REPLACED) => {
-            Some(deferred)
-        }
-        _ => None,
-    }
+    let elr = LastKnownElr::from_list(&partition.last_known_elr)?;
+    // Without the mark, a second broker has Kafka's meaning: the last leader is not known.
+    let is_known = elr.deferred.is_none_or(|broker| partition.has_replaced_directory(broker));
+    is_known.then(|| elr.kafkas_last_leader())
 }
 
 fn raw_leader_id(leader: Option<BrokerId>) -> i32 {

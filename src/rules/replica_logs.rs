@@ -20,7 +20,7 @@ use self::isr_history::IsrHistory;
 pub(crate) use self::packed_queries::PackedQueries;
 pub(crate) use self::replica_log::ReplicaLog;
 use super::leader_eligibility::is_online;
-use crate::ids::{BrokerEpoch, BrokerId, Epoch, PartitionIndex, TopicId, directory};
+use crate::ids::{BrokerEpoch, BrokerId, Epoch, PartitionIndex, TopicId};
 use crate::image::{Image, PartitionView};
 use crate::time_and_random::Ticks;
 
@@ -241,7 +241,7 @@ fn running_replicas(view: PartitionView<'_>) -> impl Iterator<Item = (usize, Bro
     (0..replicas.len()).filter_map(move |index| {
         let (id, dir) = (replicas[index], *directories.get(index)?);
         let broker = image.broker(id).filter(|it| it.is_active() && !image.is_sessionless(id))?;
-        (dir == directory::REPLACED || is_online(broker, dir)).then_some((index, id))
+        (is_online(broker, dir) || view.has_replaced_directory(id)).then_some((index, id))
     })
 }
 

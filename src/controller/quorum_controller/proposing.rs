@@ -4,6 +4,7 @@ use super::ActiveController;
 use crate::controller::batch_accumulator::{AccumulatedBatch, BatchAccumulator, Rejected};
 use crate::controller::{Proposal, RecordOrigin, operator_log};
 use crate::ids::BrokerId;
+use crate::image::partition_marks::contains_replaced_directory;
 use crate::records::Record;
 use crate::records::current::MetadataRecord;
 use crate::refusal::{self, Refusal};
@@ -135,7 +136,7 @@ impl ActiveController<'_> {
 /// Whether the record makes a replica available again in a new directory.
 fn marks_replaced_directory(record: &MetadataRecord) -> bool {
     let MetadataRecord::PartitionChange(change) = record else { return false };
-    change.directories.as_ref().is_some_and(|ids| ids.contains(&crate::ids::directory::REPLACED))
+    change.directories.as_deref().is_some_and(contains_replaced_directory)
 }
 
 fn is_unfence_record(record: &MetadataRecord) -> bool {

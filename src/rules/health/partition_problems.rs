@@ -7,6 +7,7 @@ use hashbrown::{HashMap, HashSet};
 use rustc_hash::FxBuildHasher;
 
 use crate::ids::{BrokerId, Millis, Uuid, base64, directory};
+use crate::image::partition_marks::contains_replaced_directory;
 use crate::image::{Image, PartitionView};
 use crate::rules::leader_eligibility::{LeaderEligibility, offline_replicas_among};
 use crate::rules::leader_soft_state::ElectionState;
@@ -116,7 +117,7 @@ impl PartitionProblems {
             if leader.is_none() {
                 problems.offline_partitions.add(partition);
                 problems.waits.add(&ctx, &eligibility, partition, is_informed);
-                if partition.directories().contains(&directory::REPLACED) {
+                if contains_replaced_directory(&partition.directories()) {
                     let config = eligibility.topic(partition.topic());
                     let state = partition.to_owned();
                     let brokers = state

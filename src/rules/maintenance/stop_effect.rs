@@ -4,7 +4,7 @@ use super::broker_reliability::{BrokerDoubt, BrokerDoubts};
 use super::leader_transfer::has_online_directory;
 use super::min_isr_lookup::MinIsrLookup;
 use super::stop_check::StopEffect;
-use crate::ids::{BrokerId, directory};
+use crate::ids::BrokerId;
 use crate::image::PartitionView;
 use crate::rules::reassignment::target_replicas;
 
@@ -90,7 +90,7 @@ impl StoppedBrokers<'_> {
             Some(BrokerDoubt::NoReportYet) | None => {
                 image.broker(id).is_some_and(|broker| broker.is_active())
                     && (has_online_directory(image, partition, id)
-                        || partition.to_owned().directory(id) == Some(directory::REPLACED))
+                        || partition.has_replaced_directory(id))
             }
         }
     }

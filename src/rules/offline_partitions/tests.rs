@@ -3,7 +3,7 @@ use super::outage_fixture::Replica::{
 };
 use super::outage_fixture::{Outage, with_outage, with_partition};
 use super::*;
-use crate::ids::ConfigResource;
+use crate::ids::{ConfigResource, directory};
 use crate::records::{ClearElrRecord, PartitionChangeRecord, Record};
 use crate::rules::broker_changes::change_of;
 use crate::rules::configs::UNCLEAN_LEADER_ELECTION_ENABLE;

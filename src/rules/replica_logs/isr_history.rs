@@ -11,6 +11,7 @@ use crate::ids::{
     BrokerEpoch, BrokerId, ConfigKind, ConfigResource, Epoch, Millis, NO_BROKER, Offset, Stamp,
 };
 use crate::image::partition::NO_LEADER_CHANGE;
+use crate::image::partition_marks::LastKnownElr;
 use crate::image::{BrokerRegistration, Image, Partition};
 use crate::records::batch::Batch;
 use crate::records::current::{ConfigRecord, MetadataRecord, PartitionChangeRecord};
@@ -391,7 +392,8 @@ impl PartitionHistory {
             };
         }
         if let Some(last_known_elr) = &change.last_known_elr {
-            self.last_known_leader = last_known_elr.last().map(|id| id.0);
+            self.last_known_leader =
+                LastKnownElr::from_list(last_known_elr).map(|elr| elr.kafkas_last_leader().0);
         }
         if let Some(elr) = &change.eligible_leader_replicas {
             self.is_elr_empty = elr.is_empty();

@@ -74,7 +74,8 @@ mod tests {
 
     #[test]
     fn usual_query_takes_less_than_six_bytes() {
-        let queries = Vec::from_iter((0..5_000).map(|it| query(it as u128 / 50, it % 50, 200, None)));
+        let queries =
+            Vec::from_iter((0..5_000).map(|it| query(it as u128 / 50, it % 50, 200, None)));
         assert!(pack(&queries).bytes.len() < 6 * queries.len());
     }
 }
