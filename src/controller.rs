@@ -42,6 +42,7 @@ mod operator_log;
 pub(crate) mod operation;
 pub(crate) mod maintenance_command;
 mod elect_command;
+pub(crate) mod marked_partitions_command;
 mod policy_command;
 mod policy_log;
 pub mod refusal_log;

@@ -27,4 +27,5 @@ pub use from_kafka::{check_migration_target, migrate_from_kafka};
 pub(crate) use from_kafka::{check_no_yakt_controller, note_followed_copy};
 pub use in_place::migrate_in_place;
 pub use remove_controller_role::{RoleRemovalPlan, restore_controller_role};
+pub(crate) use transfer_quorum::marked_partitions_warning;
 pub use transfer_quorum::{MigrationOutcome, migrate_to_kafka, wait_for_leader};

@@ -37,7 +37,15 @@ pub(super) fn migrate_to_kafka(args: &HandBackArgs) -> anyhow::Result<()> {
         print_to_stderr(SCRAM_WARNING);
     }
     block_on(async {
-        let response = migration::migrate_to_kafka(&controllers, args.to.clone(), args.yes).await?;
+        let mut response =
+            migration::migrate_to_kafka(&controllers, args.to.clone(), false).await?;
+        // After the transfer, YAKt has no active controller that could answer this.
+        if let Some(warning) = migration::marked_partitions_warning(&controllers).await {
+            print_to_stderr(&format!("Warning: {warning}."));
+        }
+        if args.yes {
+            response = migration::migrate_to_kafka(&controllers, args.to.clone(), true).await?;
+        }
         print_line(&format_controllers(&response.successors))?;
         if response.has_topic_policy {
             print_to_stderr(&format!("Warning: {MIGRATION_WARNING}."));

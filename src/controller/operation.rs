@@ -18,6 +18,7 @@ use super::large_reads::LargeReadQueue;
 use super::leader_router::LeaderRouter;
 use super::mailbox::Mailbox;
 use super::maintenance_command::{CanStop, Demote, MaintenanceOrder};
+use super::marked_partitions_command::FindMarkedPartitions;
 use super::move_service::leader_state;
 use super::read_context::view;
 use crate::api::yakt_only::required_acls::{ClusterPermissions, check_cluster_permissions};
@@ -81,6 +82,7 @@ pub(super) enum AnyOperation {
     Moves(MovesRequest),
     Policy(PolicyRequest),
     Elect(ElectRequest),
+    FindMarkedPartitions(FindMarkedPartitions),
     #[serde(alias = "StrictMaintenance")]
     Maintenance(MaintenanceOrder),
 }
@@ -101,6 +103,9 @@ impl AnyOperation {
             }
             Self::Policy(request) => run_operation(request, router, caller, source).await,
             Self::Elect(request) => run_operation(request, router, caller, source).await,
+            Self::FindMarkedPartitions(request) => {
+                run_operation(request, router, caller, source).await
+            }
             Self::Maintenance(order) if order.request.action == MaintenanceAction::CanStop => {
                 run_operation(CanStop(order), router, caller, source).await
             }

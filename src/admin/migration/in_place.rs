@@ -33,8 +33,7 @@ use crate::format::{check_owner, kafka_start_guard};
 use crate::ids::{BrokerId, SKIPPED_EPOCHS, Uuid, listed};
 use crate::image::Image;
 use crate::quorum::{self, Quorum};
-use crate::rules::maintenance::demotions::{Demotions, EXPORT_WARNING};
-use crate::rules::{kafka_3_9, policy};
+use crate::rules::kafka_3_9;
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::sockets::BoundPort;
@@ -215,11 +214,8 @@ impl Migration<'_> {
             return Ok(None);
         }
         self.check_voters(copy.image(), copy.voters().iter().map(|voter| voter.id).collect())?;
-        if !Demotions::of(copy.image()).demoted_brokers().is_empty() {
-            (self.on_progress)(&format!("Warning: {EXPORT_WARNING}."));
-        }
-        if policy::has_policy(copy.image()) {
-            (self.on_progress)(&format!("Warning: {}.", policy::MIGRATION_WARNING));
+        for warning in to_kafka::export_warnings(copy.image()) {
+            (self.on_progress)(&format!("Warning: {warning}."));
         }
         let epoch = copy.epoch.saturating_add(SKIPPED_EPOCHS);
         to_kafka::write_for_configured_voters(&self.settings, &copy, epoch, new_dir)?;

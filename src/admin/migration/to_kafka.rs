@@ -18,10 +18,12 @@ use crate::files::write_durably;
 use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::{BrokerId, Endpoint, Epoch, Voter};
+use crate::image::Image;
 use crate::quorum::Quorum;
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
 use crate::rules::maintenance::demotions::{Demotions, EXPORT_WARNING};
+use crate::rules::marked_partitions::MarkedPartitions;
 use crate::rules::policy;
 use crate::settings::Settings;
 use crate::settings::listeners::parse_voters;
@@ -70,18 +72,26 @@ pub(crate) async fn write_directories(
             voter.id.0
         );
     }
-    if !Demotions::of(&cluster.published_state.image).demoted_brokers().is_empty() {
-        warn(EXPORT_WARNING);
-    }
-    if policy::has_policy(&cluster.published_state.image) {
-        warn(policy::MIGRATION_WARNING);
-    }
+    export_warnings(&cluster.published_state.image).iter().for_each(|warning| warn(warning));
     let write = |voter: &Voter| {
         let directory = output.join(voter.id.0.to_string());
         ensure!(!directory.exists(), "{} already exists", directory.display());
         write_voter_directory(&cluster, voter, &voters, &directory).map(|()| directory)
     };
     voters.iter().map(write).collect()
+}
+
+/// What Kafka's controllers will find in this image, and not handle as YAKt does. Each warning lacks its last period.
+pub(super) fn export_warnings(image: &Image) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if !Demotions::of(image).demoted_brokers().is_empty() {
+        warnings.push(EXPORT_WARNING.to_owned());
+    }
+    if policy::has_policy(image) {
+        warnings.push(policy::MIGRATION_WARNING.to_owned());
+    }
+    warnings.extend(MarkedPartitions::of(image).migration_warning());
+    warnings
 }
 
 /// Writes this node's files for a quorum of `controller.quorum.voters` into `directory`. No controller has been in a

@@ -6,10 +6,11 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use tokio::time::{Instant, sleep};
 
-use crate::admin::send_to_leader::send_to_cluster;
+use crate::admin::send_to_leader::{send_operation, send_to_cluster};
 use crate::api::yakt_only::{MigrateToKafka, NewController, YaktRequest, YaktResponse};
 use crate::client::end_quorum_epoch;
 use crate::client::kafka_client::BootstrapControllers;
+use crate::controller::marked_partitions_command::FindMarkedPartitions;
 use crate::ids::{BrokerId, Endpoint, Uuid, Voter};
 
 /// The new Kafka controllers elect a leader within this time, even on busy machines.
@@ -59,6 +60,20 @@ pub async fn migrate_to_kafka(
             ends_demotions,
         }),
         other => bail!("unexpected response from the leader: {other:?}"),
+    }
+}
+
+/// The warning about partitions whose marks Kafka's controllers do not understand, without its last period. A failed
+/// check is a warning too, because an operator must be able to leave any release.
+pub(crate) async fn marked_partitions_warning(
+    controllers: &BootstrapControllers,
+) -> Option<String> {
+    match send_operation(controllers, &FindMarkedPartitions {}).await {
+        Ok(marked_partitions) => marked_partitions.migration_warning(),
+        Err(error) => Some(format!(
+            "cannot check for partitions that have not recovered from an outage, so migrate only while `yakt status` \
+             reports a healthy cluster. The check has failed with: {error:#}"
+        )),
     }
 }
 

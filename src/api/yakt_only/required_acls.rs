@@ -27,6 +27,9 @@ pub(crate) const ELECT_LEADERS: ClusterPermissions = &[(ApiKey::ElectLeaders, Ac
 /// A demotion is a configuration with elections.
 pub(crate) const CHANGE_DEMOTIONS: ClusterPermissions =
     &[(ApiKey::ElectLeaders, AclOperation::Alter), ALTER_CONFIGS];
+/// A migration changes the voters.
+pub(crate) const MIGRATE_TO_KAFKA: ClusterPermissions =
+    &[(ApiKey::AddRaftVoter, AclOperation::Alter)];
 
 impl MovesRequest {
     pub(crate) fn required_acls(&self) -> ClusterPermissions {
@@ -66,7 +69,7 @@ impl YaktRequest {
             | Self::UnregisterBroker { .. }
             | Self::AdmitDivergedBroker(_) => cluster(ApiKey::UnregisterBroker, Alter),
             // The same permission as for changing the voters one by one.
-            Self::MigrateToKafka(_) => cluster(ApiKey::AddRaftVoter, Alter),
+            Self::MigrateToKafka(_) => check_cluster_permissions(view, MIGRATE_TO_KAFKA),
             Self::MoveReplicas(_) => cluster(ApiKey::AlterPartitionReassignments, Alter),
             Self::Moves(request) => check_cluster_permissions(view, request.required_acls()),
             Self::Policy(request) => check_cluster_permissions(view, request.required_acls()),

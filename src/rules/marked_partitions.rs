@@ -1,0 +1,166 @@
+//! Finds the partitions with a mark that Kafka reads differently (`image/partition_marks.rs`), and says what to do about
+//! them in a migration to Kafka's controllers.
+//!
+//! No migration clears a mark, because it keeps Kafka's controller from electing a replica that may be empty. A broker
+//! ends its marks when it starts, because it then reports the directories of its replicas again.
+//! `compat/cases/hand-back-outage` performs the printed steps.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::image::partition_marks::{LastKnownElr, contains_replaced_directory};
+use crate::image::{Image, PartitionView};
+
+/// Most partitions that are named for one broker. The steps need only the brokers.
+const NAMED_PER_BROKER_MAX: usize = 50;
+
+const REPLACED_DIRECTORIES: &str =
+    "They do not elect these replicas, whose log directories YAKt has marked as changed:";
+const DEFERRED_ELECTIONS: &str =
+    "They do not elect these last leaders, because the last known ELR has a second broker:";
+const STEPS: &str = "\
+If you can postpone the migration, follow `yakt status` until these partitions have leaders and all replicas in sync.
+Otherwise do this after the migration:
+  1. Start the other brokers of these partitions. Do not yet start or restart a broker with a marked replica, because \
+Kafka could then elect that replica although it is empty.
+  2. If a partition gets no leader, and its replica with the most records is not marked, make that replica the first \
+with kafka-reassign-partitions.sh. Then run kafka-leader-election.sh --election-type unclean for the partition. This \
+loses any record that the replica lacks.
+  3. Restart each broker with a marked replica, which ends its marks. Begin with those that have kept their logs, and \
+repeat step 2. Restart the others only when their partitions have leaders.
+The commands are under \"Migrate back during an outage\" in docs/migrate.md";
+
+/// The marked partitions of a cluster.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct MarkedPartitions {
+    /// By the broker of the replica whose directory has changed.
+    replaced_directories: BTreeMap<i32, PartitionNames>,
+    /// By the last leader, where the election of another replica is deferred.
+    deferred_elections: BTreeMap<i32, PartitionNames>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct PartitionNames {
+    named: Vec<String>,
+    unnamed_count: usize,
+}
+
+impl MarkedPartitions {
+    /// It reads every partition. One that has come back from Kafka's controllers can be in sync, and still be marked.
+    pub(crate) fn of(image: &Image) -> Self {
+        let mut marked = Self::default();
+        for view in image.partitions() {
+            if contains_replaced_directory(&view.directories()) {
+                for broker in view.replicas().iter().filter(|id| view.has_replaced_directory(**id))
+                {
+                    marked.replaced_directories.entry(broker.0).or_default().add(view);
+                }
+            }
+            if let Some(LastKnownElr { last_leader, deferred: Some(_) }) =
+                LastKnownElr::from_list(&view.last_known_elr())
+            {
+                marked.deferred_elections.entry(last_leader.0).or_default().add(view);
+            }
+        }
+        marked
+    }
+
+    /// The warning of a command that migrates to Kafka, without its last period. `None` if no partition is marked.
+    pub(crate) fn migration_warning(&self) -> Option<String> {
+        let mut lines = Vec::new();
+        for (heading, brokers) in [
+            (REPLACED_DIRECTORIES, &self.replaced_directories),
+            (DEFERRED_ELECTIONS, &self.deferred_elections),
+        ] {
+            if !brokers.is_empty() {
+                lines.push(heading.to_owned());
+                lines
+                    .extend(brokers.iter().map(|(id, it)| format!("  broker {id}: {}", it.text())));
+            }
+        }
+        if lines.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "some partitions have not recovered from an outage, and can stay offline with Kafka's controllers.\n{}\n{STEPS}",
+            lines.join("\n")
+        ))
+    }
+}
+
+impl PartitionNames {
+    fn add(&mut self, view: PartitionView<'_>) {
+        if self.named.len() < NAMED_PER_BROKER_MAX {
+            self.named.push(format!("{}-{}", view.topic_name(), view.index()));
+        } else {
+            self.unnamed_count += 1;
+        }
+    }
+
+    fn text(&self) -> String {
+        match self.unnamed_count {
+            0 => self.named.join(", "),
+            count => format!("{} and {count} more", self.named.join(", ")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::directory;
+    use crate::records::PartitionChangeRecord;
+    use crate::rules::test_cluster::{TestCluster, broker_ids, directory_id, topic_id};
+
+    /// The lines of the warning before its steps. Each partition has its marked brokers and its last known ELR.
+    fn listed_lines(partitions: &[(&[i32], &[i32])]) -> Option<Vec<String>> {
+        let replicas = [3, 1, 2];
+        let assignments = vec![&replicas[..]; partitions.len()];
+        let mut cluster = TestCluster::new().with_brokers(3).with_topic("a", &assignments);
+        for (partition_id, (marked, last_known_elr)) in (0..).zip(partitions) {
+            let directory =
+                |id| if marked.contains(&id) { directory::REPLACED } else { directory_id(id) };
+            cluster.write_records([PartitionChangeRecord {
+                topic_id: topic_id("a"),
+                partition_id,
+                directories: Some(replicas.map(directory).to_vec()),
+                last_known_elr: Some(broker_ids(last_known_elr)),
+                ..PartitionChangeRecord::default()
+            }]);
+        }
+        let warning = MarkedPartitions::of(&cluster.image).migration_warning()?;
+        Some(warning.strip_suffix(STEPS).unwrap().lines().skip(1).map(str::to_owned).collect())
+    }
+
+    #[test]
+    fn kafkas_own_last_leader_is_no_mark() {
+        assert_eq!(listed_lines(&[(&[], &[]), (&[], &[2])]), None);
+    }
+
+    #[test]
+    fn each_mark_is_listed_under_its_broker() {
+        let lines = listed_lines(&[(&[1], &[1]), (&[], &[]), (&[1, 3], &[2, 3]), (&[3], &[])]);
+        let expected = [
+            REPLACED_DIRECTORIES,
+            "  broker 1: a-0, a-2",
+            "  broker 3: a-2, a-3",
+            DEFERRED_ELECTIONS,
+            "  broker 2: a-2",
+        ];
+        assert_eq!(lines.unwrap(), expected);
+        assert_eq!(
+            listed_lines(&[(&[], &[1, 2])]).unwrap(),
+            [DEFERRED_ELECTIONS, "  broker 1: a-0"]
+        );
+    }
+
+    #[test]
+    fn long_list_is_cut_and_hides_no_broker() {
+        let mut partitions = vec![(&[1][..], &[][..]); NAMED_PER_BROKER_MAX + 2];
+        partitions.push((&[2], &[]));
+        let lines = listed_lines(&partitions).unwrap();
+        assert!(lines[1].ends_with("a-48, a-49 and 2 more"), "{lines:?}");
+        assert_eq!(lines[2], "  broker 2: a-52");
+    }
+}
