@@ -38,6 +38,8 @@ pub(crate) struct IsrHistory {
     processes: BTreeMap<(BrokerId, BrokerEpoch), Offset>,
     /// The processes that crash detection has seen end on a running host.
     ended_processes: BTreeSet<(BrokerId, BrokerEpoch)>,
+    /// The end of the image whose offline partitions these are.
+    image_end_offset: Offset,
     end_offset: Offset,
     /// The controller epoch and the time of the last batch.
     last_batch: Option<(Epoch, Millis)>,
@@ -109,7 +111,11 @@ impl IsrHistory {
     /// An empty history of the offline partitions of this image, which takes the batches from this offset on.
     pub(crate) fn new(image: &Image, start_offset: Offset) -> Self {
         let offline_partitions = image.partitions().filter(|view| view.leader().is_none());
-        let mut history = Self { end_offset: start_offset, ..Self::default() };
+        let mut history = Self {
+            image_end_offset: image.end_offset(),
+            end_offset: start_offset,
+            ..Self::default()
+        };
         for broker in image.brokers().filter(|it| it.fenced && it.stamp.offset < start_offset) {
             history
                 .set_time(broker.stamp.offset, BatchTime { time: broker.stamp.time, active_ms: 0 });
@@ -254,8 +260,13 @@ impl IsrHistory {
             MetadataRecord::PartitionChange(change) => {
                 let key = (change.topic_id, change.partition_id);
                 let Some(mut history) = self.partitions.get(key) else { return false };
-                history.add_change(change, stamp.offset);
-                self.partitions.insert(key, &history);
+                if change.leader != NO_LEADER_CHANGE && stamp.offset >= self.image_end_offset {
+                    // The leader epoch of this history has ended, so no election reads it again.
+                    self.partitions.remove(key);
+                } else {
+                    history.add_change(change, stamp.offset);
+                    self.partitions.insert(key, &history);
+                }
             }
             MetadataRecord::RegisterBroker(it) => {
                 self.processes.entry((it.broker_id, it.broker_epoch)).or_insert(stamp.offset);
@@ -412,6 +423,27 @@ impl PartitionHistory {
             || change.leader_recovery_state >= 0
         {
             self.last_isr_change = Some(offset);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rules::test_cluster::{TestCluster, topic_id};
+
+    #[test]
+    fn only_a_later_election_frees_the_history_of_a_partition() {
+        let cluster = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2]]);
+        let image = cluster.with_partition_state("a", 0, &[], -1, &[1]).image;
+        let mut history = IsrHistory::new(&image, 0);
+        let end = image.end_offset();
+        let changes = [(end - 1, 1, true), (end, NO_LEADER_CHANGE, true), (end + 1, 1, false)];
+        for (offset, leader, is_kept) in changes {
+            let change =
+                PartitionChangeRecord { topic_id: topic_id("a"), leader, ..Default::default() };
+            history.add_record(&change.into(), Stamp { offset, time: 0 });
+            assert_eq!(!history.is_empty(), is_kept, "at offset {offset}");
         }
     }
 }

@@ -24,16 +24,13 @@ const USUAL_VALUE_BYTES: usize = 64;
 #[derive(Clone, Debug)]
 pub(super) struct PartitionMap<T> {
     /// By the first partition that can be in the group. No group is empty.
-    groups: OrdMap<PartitionKey, Arc<Group>>,
+    groups: OrdMap<PartitionKey, Group>,
     value_type: PhantomData<T>,
 }
 
+/// The values of a group in one allocation, ordered by their places. Each follows its place and its length.
 #[derive(Clone, Debug, Default)]
-struct Group {
-    /// Where the value of each partition ends. A partition without a value has no bytes.
-    ends: [u32; GROUP_SIZE as usize],
-    bytes: Vec<u8>,
-}
+struct Group(Arc<[u8]>);
 
 impl<T> Default for PartitionMap<T> {
     fn default() -> Self {
@@ -48,22 +45,22 @@ impl<T: Serialize + DeserializeOwned> PartitionMap<T> {
 
     pub(super) fn get(&self, key: PartitionKey) -> Option<T> {
         let (group_key, place) = locate(key);
-        self.groups.get(&group_key)?.decode(place)
+        let (_, value, _) = self.groups.get(&group_key)?.values().find(|it| it.0 == place)?;
+        Some(decode(value))
     }
 
     pub(super) fn insert(&mut self, key: PartitionKey, value: &T) {
         let (group_key, place) = locate(key);
         let bytes = postcard::to_extend(value, Vec::with_capacity(USUAL_VALUE_BYTES));
         let bytes = bytes.expect("numbers and lists can be encoded");
-        debug_assert!(!bytes.is_empty(), "no bytes stand for no value");
-        Arc::make_mut(self.groups.entry(group_key).or_default()).replace(place, &bytes);
+        self.groups.entry(group_key).or_default().replace(place, Some(&bytes));
     }
 
     pub(super) fn remove(&mut self, key: PartitionKey) {
         let (group_key, place) = locate(key);
         let Some(group) = self.groups.get_mut(&group_key) else { return };
-        Arc::make_mut(group).replace(place, &[]);
-        if group.bytes.is_empty() {
+        group.replace(place, None);
+        if group.0.is_empty() {
             self.groups.remove(&group_key);
         }
     }
@@ -71,38 +68,54 @@ impl<T: Serialize + DeserializeOwned> PartitionMap<T> {
     /// All entries, in the order of their keys.
     pub(super) fn iter(&self) -> impl Iterator<Item = (PartitionKey, T)> {
         self.groups.iter().flat_map(|(&(topic_id, first_index), group)| {
-            (0..GROUP_SIZE).filter_map(move |place| {
-                Some(((topic_id, first_index + place), group.decode(place as usize)?))
+            group.values().map(move |(place, value, _)| {
+                ((topic_id, first_index + PartitionIndex::from(place)), decode(value))
             })
         })
     }
 }
 
 impl Group {
-    fn range(&self, place: usize) -> std::ops::Range<usize> {
-        let start = place.checked_sub(1).map_or(0, |previous| self.ends[previous]);
-        start as usize..self.ends[place] as usize
+    /// The place of each value, its bytes, and the end of these in the group.
+    fn values(&self) -> impl Iterator<Item = (u8, &[u8], usize)> {
+        let mut rest = &self.0[..];
+        std::iter::from_fn(move || {
+            let (place, after_place) = rest.split_first()?;
+            let value;
+            (value, rest) =
+                postcard::take_from_bytes(after_place).expect("this map has encoded it");
+            Some((*place, value, self.0.len() - rest.len()))
+        })
     }
 
-    fn decode<T: DeserializeOwned>(&self, place: usize) -> Option<T> {
-        let bytes = &self.bytes[self.range(place)];
-        (!bytes.is_empty()).then(|| postcard::from_bytes(bytes).expect("this map has encoded it"))
-    }
-
-    fn replace(&mut self, place: usize, value: &[u8]) {
-        let old = self.range(place);
-        // A vector that grows in place would keep up to twice the memory.
-        self.bytes = [&self.bytes[..old.start], value, &self.bytes[old.end..]].concat();
-        for end in &mut self.ends[place..] {
-            *end = *end - old.len() as u32 + value.len() as u32;
+    /// Replaces or removes the value at this place.
+    fn replace(&mut self, place: u8, value: Option<&[u8]>) {
+        let (mut start, mut end) = (0, 0);
+        for (other_place, _, other_end) in self.values().take_while(|it| it.0 <= place) {
+            end = other_end;
+            if other_place < place {
+                start = other_end;
+            }
         }
+        let mut bytes = Vec::with_capacity(self.0.len() + USUAL_VALUE_BYTES);
+        bytes.extend_from_slice(&self.0[..start]);
+        if let Some(value) = value {
+            bytes = postcard::to_extend(&(place, value.len()), bytes).expect("these are numbers");
+            bytes.extend_from_slice(value);
+        }
+        bytes.extend_from_slice(&self.0[end..]);
+        self.0 = bytes.into();
     }
 }
 
+fn decode<T: DeserializeOwned>(value: &[u8]) -> T {
+    postcard::from_bytes(value).expect("this map has encoded it")
+}
+
 /// The key of the group of a partition, and its place in that group.
-fn locate((topic_id, index): PartitionKey) -> (PartitionKey, usize) {
+fn locate((topic_id, index): PartitionKey) -> (PartitionKey, u8) {
     let place = index.rem_euclid(GROUP_SIZE);
-    ((topic_id, index - place), place as usize)
+    ((topic_id, index - place), place as u8)
 }
 
 #[cfg(test)]
@@ -123,7 +136,7 @@ mod tests {
                 map.remove(key);
                 expected.remove(&key);
             } else {
-                let value = vec![i64::MIN >> (step % 64); step % 7];
+                let value = vec![i64::MIN >> (step % 64); step % 7 * 5];
                 map.insert(key, &value);
                 expected.insert(key, value);
             }
@@ -144,7 +157,7 @@ mod tests {
         keys.iter().for_each(|key| before.insert(*key, &1));
         let mut after = before.clone();
         after.insert(keys[0], &2);
-        let is_shared = |key| Arc::ptr_eq(&before.groups[&key], &after.groups[&key]);
+        let is_shared = |key| Arc::ptr_eq(&before.groups[&key].0, &after.groups[&key].0);
         assert_eq!(keys.map(is_shared), [false, true]);
     }
 }
