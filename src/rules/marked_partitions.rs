@@ -2,7 +2,8 @@
 //! them in a migration to Kafka's controllers.
 //!
 //! No migration clears a mark, because it keeps Kafka's controller from electing a replica that may be empty. A broker
-//! ends its marks when it starts, because it then reports the directories of its replicas again.
+//! ends a mark when it reports the directory again: at its start, and after any record with the directories of the
+//! partition, such as that of a reassignment (`TopicDelta.localChanges`, 4.4.0). So the steps first stop such a broker.
 //! `compat/cases/hand-back-outage` performs the printed steps.
 
 use std::collections::BTreeMap;
@@ -22,13 +23,14 @@ const DEFERRED_ELECTIONS: &str =
 const STEPS: &str = "\
 If you can postpone the migration, follow `yakt status` until these partitions have leaders and all replicas in sync.
 Otherwise do this after the migration:
-  1. Start the other brokers of these partitions. Do not yet start or restart a broker with a marked replica, because \
-Kafka could then elect that replica although it is empty.
-  2. If a partition gets no leader, and its replica with the most records is not marked, make that replica the first \
-with kafka-reassign-partitions.sh. Then run kafka-leader-election.sh --election-type unclean for the partition. This \
-loses any record that the replica lacks.
-  3. Restart each broker with a marked replica, which ends its marks. Begin with those that have kept their logs, and \
-repeat step 2. Restart the others only when their partitions have leaders.
+  1. Stop each broker whose marked replicas may have lost their records, as with a new disk. A running broker can end a \
+mark, and Kafka could then elect the empty replica.
+  2. Restart the other brokers with marked replicas, and start all remaining brokers of these partitions.
+  3. If a partition gets no leader, choose its replica with the most records. Stop the brokers that come before it in \
+the list of replicas, run kafka-leader-election.sh --election-type unclean, and start them again. This loses any record \
+that the chosen replica lacks. Skip the partition if that replica is on a broker of step 1.
+  4. Start the brokers of step 1, which ends their marks. If a skipped partition gets no leader, request a \
+preferred election. Only if that fails, repeat step 3.
 The commands are under \"Migrate back during an outage\" in docs/migrate.md";
 
 /// The marked partitions of a cluster.

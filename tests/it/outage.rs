@@ -139,7 +139,7 @@ async fn every_migration_to_kafka_names_the_marked_partitions() {
         for part in [
             format!("marked as changed:\n  broker 2: {names} and 50 more\nThey"),
             format!("has a second broker:\n  broker 3: {names} and 50 more\nIf"),
-            "3. Restart each broker with a marked replica".to_owned(),
+            "4. Start the brokers of step 1".to_owned(),
         ] {
             assert!(output.contains(&part), "{output}");
         }
