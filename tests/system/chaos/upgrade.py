@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import client
 import cluster as clusters
+import downgrade
 import upgrade_state
 
 if TYPE_CHECKING:
@@ -25,7 +26,7 @@ WRITE_SECONDS = 60
 
 
 class Upgrade:
-    """Goes from the program that the nodes run to another one, back by one node, and on to the end."""
+    """Goes from the program that the nodes run to another one, back by one node, on to the end, and all the way back."""
 
     def __init__(self, run: Run, program: str, note: Callable[[str], None]) -> None:
         self.run, self.note = run, note
@@ -33,9 +34,10 @@ class Upgrade:
         self.before, self.after = self.nodes[0].program, program
         self.writer = client.Client(run.seed, len(run.clients) + 1, run.cluster, {}, run.history, run.over)
         self.writes = 0
-        # These releases know neither the present place of the stored state nor the present log format.
+        # These releases know nothing of the present place of the stored state.
         self.is_before_0_3 = subprocess.check_output([self.before, "--version"], text=True).startswith(("yakt 0.1.", "yakt 0.2."))
-        has_state = upgrade_state.has_stored_state(self.before)
+        # The move needs brokers that copy no records, and would not begin beside stock brokers.
+        has_state = upgrade_state.has_stored_state(self.before) and not run.brokers
         self.state = upgrade_state.StoredState(run, self.before, self.after) if has_state else None
 
     def go_through(self) -> None:
@@ -56,10 +58,13 @@ class Upgrade:
         self.replace(second, self.after)
         self.led_by(self.after)
         self.check_place(upgrade_state.OWN_RESOURCE)
-        if self.is_before_0_3:
-            self.check_no_return(first)
         if self.state:
             self.state.restore_old_backup()
+        if downgrade.is_promised(self.before):
+            downgrade.follow_manual(self)
+        else:
+            self.check_no_return(first)
+        if self.state:
             self.note(f"the protection, the demotion and the move held in {self.state.checks} checks")
 
     def downgrade_stopped_node(self, node: clusters.ChaosNode, last_node: clusters.ChaosNode) -> None:
