@@ -93,8 +93,8 @@ impl PartitionCondition {
             Self::UncleanElection => {
                 let elected = &context.uncleanly_elected;
                 partition.recovering()
-                    || !elected.is_empty()
-                        && elected.contains(&(partition.topic_id(), partition.index()))
+                    || elected.count() > 0
+                        && elected.contains(partition.topic_id(), partition.index())
             }
             Self::NoSpareReplica => {
                 partition.replica_count() <= min_isr() + partition.adding().len()
@@ -188,7 +188,7 @@ impl ConditionContext {
 /// The partitions whose unclean elections the health reports. It is known only for the present.
 pub(crate) fn uncleanly_elected(context: &HttpContext, state: &RequestedState) -> PartitionIds {
     match state.past_state() {
-        Some(_) => PartitionIds::new(),
+        Some(_) => PartitionIds::default(),
         None => context.health.uncleanly_elected_partitions(),
     }
 }

@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::diagnosis::Diagnosis;
+use super::partition_ids::PartitionIds;
 use super::partition_problems::NamedPartitions;
 use super::problem_kinds::ProblemKind;
-use crate::ids::{BrokerId, Millis, Offset, PartitionIndex, Stamp, TopicId};
+use crate::ids::{BrokerId, Millis, Offset, Stamp};
 use crate::image::Image;
 use crate::image::partition::NO_LEADER_CHANGE;
 use crate::records::batch::Batch;
@@ -28,9 +29,6 @@ const RECORD_TYPES: [u8; 2] = [5, 17];
 
 /// Most partitions with an unclean election that are kept.
 const UNCLEAN_PARTITIONS_MAX: usize = 2_000_000;
-
-/// A set of partitions that is cheap to clone.
-pub(crate) type PartitionIds = imbl::OrdSet<(TopicId, PartitionIndex)>;
 
 /// The recent events of a cluster.
 #[derive(Clone, Default)]
@@ -127,11 +125,11 @@ impl RecentEvents {
         if is_unclean_election(change) && partition.replica_count() > 1 {
             if stamp.time - self.last_unclean_time > RECENT_MS {
                 self.unclean_partitions = NamedPartitions::default();
-                self.unclean_partition_ids.clear();
+                self.unclean_partition_ids = PartitionIds::default();
             }
             let ids = &mut self.unclean_partition_ids;
-            if ids.len() >= UNCLEAN_PARTITIONS_MAX
-                || ids.insert((change.topic_id, change.partition_id)).is_none()
+            if ids.count() >= UNCLEAN_PARTITIONS_MAX
+                || ids.insert(change.topic_id, change.partition_id)
             {
                 self.unclean_partitions.add(partition);
             }
@@ -202,7 +200,7 @@ impl RecentEvents {
     /// The partitions of [`Self::unclean_elections_problem`].
     pub(crate) fn uncleanly_elected_partitions(&self, now: Millis) -> PartitionIds {
         let is_recent = now - self.last_unclean_time <= RECENT_MS;
-        if is_recent { self.unclean_partition_ids.clone() } else { PartitionIds::new() }
+        if is_recent { self.unclean_partition_ids.clone() } else { PartitionIds::default() }
     }
 
     /// The problem of the recent unclean elections.
