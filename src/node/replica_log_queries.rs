@@ -32,6 +32,8 @@ const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 const HISTORY_INTERVAL: Duration = Duration::from_millis(250);
 /// A pause is this many times as long as the search before it.
 const PAUSE_FACTOR: u32 = 4;
+/// The answers of elected partitions are freed after so many elections. Their memory then holds the later answers.
+const ELECTIONS_PER_FREEING: usize = 100_000;
 /// Most records of the metadata log that are searched for changes of ISRs. An idle cluster writes them in three days.
 const HISTORY_RECORDS_MAX: Offset = 500_000;
 /// So many more are searched for each offline partition, since an outage of many partitions writes many records.
@@ -83,6 +85,7 @@ impl ReplicaLogQueries {
     async fn query_brokers(&self) {
         let connections = Semaphore::new(OpenFileBudget::of_process().broker_requests);
         let mut open = OpenQueries::default();
+        let mut offline_count_max = 0;
         loop {
             let began = Instant::now();
             let searched_brokers = self.idle_brokers(&open);
@@ -99,6 +102,7 @@ impl ReplicaLogQueries {
             let finished_brokers = &searched_brokers & &self.idle_brokers(&open);
             loop {
                 self.store_results_during(sleep(SEARCH_INTERVAL), &mut open).await;
+                self.free_elected(&mut offline_count_max).await;
                 let may_have_new_queries = !self.idle_brokers(&open).is_subset(&finished_brokers);
                 if may_have_new_queries || Instant::now() >= pause_end {
                     break;
@@ -194,7 +198,7 @@ impl ReplicaLogQueries {
             }
             (has_changed, reason, logs)
         });
-        let Ok((has_changed, reason, mut logs)) = task.await else { return };
+        let Ok((has_changed, reason, logs)) = task.await else { return };
         if !was_unavailable && let Some(reason) = reason {
             tracing::warn!(
                 broker = broker.0,
@@ -202,6 +206,30 @@ impl ReplicaLogQueries {
                 "cannot ask a broker for the logs of offline partitions; they are elected without a comparison"
             );
         }
+        self.publish_answers(logs, has_changed);
+    }
+
+    /// `offline_count_max` is the most offline partitions since the answers were last freed.
+    async fn free_elected(&self, offline_count_max: &mut usize) {
+        let image = self.published.borrow().image.clone();
+        let offline_count = image.counts().leaderless;
+        *offline_count_max = offline_count.max(*offline_count_max);
+        if *offline_count_max - offline_count < ELECTIONS_PER_FREEING {
+            return;
+        }
+        *offline_count_max = offline_count;
+        let mut logs = ReplicaLogs::clone(&self.logs.borrow());
+        let task = spawn_blocking(move || {
+            logs.free_elected(&image);
+            logs
+        });
+        if let Ok(logs) = task.await {
+            // The controller keeps the older answers until it is told of these.
+            self.publish_answers(logs, true);
+        }
+    }
+
+    fn publish_answers(&self, mut logs: ReplicaLogs, has_changed: bool) {
         self.logs.send_if_modified(|current| {
             logs.history = Arc::clone(&current.history);
             *current = Arc::new(logs);

@@ -204,6 +204,11 @@ impl ReplicaLogs {
         }
     }
 
+    /// Frees most answers for partitions that have been elected, while other partitions still wait.
+    pub(crate) fn free_elected(&mut self, image: &Image) {
+        self.brokers.values_mut().for_each(|answers| Arc::make_mut(answers).free_elected(image));
+    }
+
     /// Whether nothing is stored.
     pub(crate) fn is_empty(&self) -> bool {
         self.brokers.is_empty() && self.history.is_empty()

@@ -145,6 +145,13 @@ impl BrokerAnswers {
         self.retry_at = now.plus_ms(retry_ms.clamp(RETRY_MS_MIN, RETRY_MS_MAX));
     }
 
+    /// Frees most answers for partitions that have a leader or are deleted, much faster than [`Self::finish_round`].
+    pub(super) fn free_elected(&mut self, image: &Image) {
+        self.partitions.remove_unneeded_groups(|(topic_id, index)| {
+            image.partition(topic_id, index).is_some_and(|view| view.leader().is_none())
+        });
+    }
+
     fn stored(&self, key: PartitionKey, leader_epoch: Epoch) -> Option<StoredAnswer> {
         self.partitions.get(key).filter(|stored| stored.leader_epoch == leader_epoch)
     }
@@ -193,6 +200,18 @@ mod tests {
         answers.set_process(7);
         answers.add_result(query(1), Err(QueryFailure::refused("no")), Ticks(0));
         assert_eq!(state(&answers, 7), (true, false, false));
+    }
+
+    #[test]
+    fn answers_are_freed_unless_their_group_has_an_offline_partition() {
+        let cluster = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2][..]; 40]);
+        let image = cluster.with_partition_state("a", 20, &[], -1, &[1]).image;
+        let mut answers = BrokerAnswers::default();
+        for index in 0..60 {
+            answers.add_result(query(index), Ok(ReplicaLog::default()), Ticks(0));
+        }
+        answers.free_elected(&image);
+        assert!(answers.partitions.iter().map(|((_, index), _)| index).eq(16..32));
     }
 
     #[test]

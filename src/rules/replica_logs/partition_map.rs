@@ -65,6 +65,16 @@ impl<T: Serialize + DeserializeOwned> PartitionMap<T> {
         }
     }
 
+    /// Removes the groups in which no value is needed. It decodes no value, and copies no group.
+    pub(super) fn remove_unneeded_groups(&mut self, is_needed: impl Fn(PartitionKey) -> bool) {
+        for (&(topic_id, first_index), group) in &self.groups.clone() {
+            let mut indexes = group.values().map(|it| first_index + PartitionIndex::from(it.0));
+            if !indexes.any(|index| is_needed((topic_id, index))) {
+                self.groups.remove(&(topic_id, first_index));
+            }
+        }
+    }
+
     /// All entries, in the order of their keys.
     pub(super) fn iter(&self) -> impl Iterator<Item = (PartitionKey, T)> {
         self.groups.iter().flat_map(|(&(topic_id, first_index), group)| {
