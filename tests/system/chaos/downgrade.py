@@ -40,13 +40,13 @@ def follow_manual(upgrade: Upgrade) -> None:
     upgrade.run.cluster.set_broker_defaults({"padding": "x" * SNAPSHOT_INTERVAL_BYTES})
     upgrade.run.wait(WAIT_SECONDS, "the new release writes snapshots", lambda: all(snapshots(it) - known[it] for it in known))
     section = (ROOT / "docs/upgrade.md").read_text().split("### Undo an upgrade\n")[1].split("\n#")[0]
-    output = ""
-    for hosts, block in re.findall(r"<!-- run(?: in turn)?: (.*) -->\n\n((?: +\$ .*\n)+)", section):
+    *steps, (_, check) = re.findall(r"<!-- run(?: in turn)?: (.*) -->\n\n((?: +\$ .*\n)+)", section)
+    for hosts, block in steps:
         for host in hosts.split():
-            output = run_block(upgrade, upgrade.nodes[int(host.removeprefix("c")) - 1], block)
-    ids = ", ".join(str(node.id) for node in upgrade.nodes)
-    if f"{version_of(upgrade.before)} on {ids}" not in output:
-        raise SystemExit(f"the last command of the page does not show the old release on all nodes: {output}")
+            run_block(upgrade, upgrade.nodes[int(host.removeprefix("c")) - 1], block)
+    # A node registers its version some seconds after its start.
+    versions = f"{version_of(upgrade.before)} on " + ", ".join(str(node.id) for node in upgrade.nodes)
+    upgrade.run.wait(WAIT_SECONDS, f"the status shows {versions}", lambda: versions in run_block(upgrade, upgrade.nodes[0], check))
     upgrade.note("all nodes are back on the old release")
     upgrade.led_by(upgrade.before)
 
