@@ -1,0 +1,1 @@
+"""The search for requests that cost too much: scripts/suites/cost."""
