@@ -23,6 +23,8 @@ NAME_LENGTH = 240
 HTTP_HEAD_BYTES, HTTP_BODY_BYTES = 32_000, 1_040_000
 # The connections of clients go to these, so no case changes them.
 ENDPOINT_FIELDS = ("port", "brokerPort")
+# All routes read these with the same code, so only one gets long texts for them.
+SHARED_PARAMETERS, SHARED_PARAMETERS_ROUTE = ("consistent", "at"), "GET /v1/cluster"
 
 
 @dataclass(frozen=True)
@@ -196,7 +198,8 @@ def grow(template: Any, path: t.Path, first_index: int | None, count: int) -> An
 
 
 def with_text_and_list(template: Any, text_path: t.Path, list_path: t.Path, count: int) -> Any:
-    return grow(set_value(template, text_path, "0" * (count // ELEMENTS_PER_CHARACTER)), list_path, 0, count)
+    length = min(count // ELEMENTS_PER_CHARACTER, kafka_requests.STRING_BYTES_MAX)
+    return grow(set_value(template, text_path, "0" * length), list_path, 0, count)
 
 
 def kafka_list_case(name: str, protocol: Kafka, template: Any, path: t.Path, filling: str, cluster: Cluster) -> Case:
@@ -206,7 +209,7 @@ def kafka_list_case(name: str, protocol: Kafka, template: Any, path: t.Path, fil
     charged_bytes = kafka_requests.charged_bytes(kafka_requests.field_at(protocol.schema, path), element)
     limit = min(
         kafka_requests.BUDGET_BYTES // (charged_bytes + element_bytes),
-        (kafka_requests.FRAME_BYTES_MAX - 4096) // element_bytes,
+        (kafka_requests.FRAME_BYTES_MAX - 2 * kafka_requests.STRING_BYTES_MAX) // element_bytes,
     )
     list_name = t.path_text(path)
     return Case(f"{name}{list_name} {filling}", protocol, grown, LIST_SIZES, list_name, limit)
@@ -230,8 +233,10 @@ def kafka_cases(api: str, form: Form, cluster: Cluster) -> Iterator[Case]:
             # A text that stands once in the request can be read or repeated for each element of a list below it.
             for list_path in lists:
                 if isinstance(path[-1], str) and list_path[: len(path) - 1] == path[:-1]:
-                    name = f"{t.path_text(path)} long, {t.path_text(list_path)} distinct"
-                    yield Case(name, protocol, partial(with_text_and_list, template, path, list_path), LIST_SIZES)
+                    case = kafka_list_case(f"{t.path_text(path)} long, ", protocol, template, list_path, "distinct", cluster)
+                    case.template = partial(with_text_and_list, template, path, list_path)
+                    case.grown_list = f"{t.path_text(path)} and {case.grown_list}"
+                    yield case
         options = {"true": True} if field.kind == "bool" else {}
         if isinstance(path[-1], str):
             options |= {"null": None} if field.is_nullable else {}
@@ -292,7 +297,8 @@ def http_cases(route: str, form: Form, operation: dict[str, Any], cluster: Clust
         options = parameter_options(path[1], schema)
         for index, value in enumerate(options):
             yield fixed_case(f"{path[1]}={value if 'enum' in schema else index}", protocol, set_value(template, path, value))
-        if schema.get("type") != "boolean" and "enum" not in schema and "maximum" not in schema:
+        is_text = schema.get("type") != "boolean" and "enum" not in schema and "maximum" not in schema
+        if is_text and (path[1] not in SHARED_PARAMETERS or route == SHARED_PARAMETERS_ROUTE):
             yield from text_cases(protocol, template, path, template[path[0]][path[1]] or options[0], HTTP_HEAD_BYTES)
 
     for path, node in t.walk(template.get("body", {}), ("body",)):

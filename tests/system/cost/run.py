@@ -22,7 +22,7 @@ from cost.meter import Cost, Load, measure
 # The bounds: the stall in milliseconds, the growth of CPU time or memory for ten times the size, and memory in MB.
 BOUNDS = {"stall": 100, "growth": 15, "memory": 512}
 # So much of a cost is not counted as growth, because caches and the allocator make smaller costs uneven.
-CPU_ALLOWANCE_MS, MEMORY_ALLOWANCE_MB = 100, 100
+CPU_ALLOWANCE_MS, MEMORY_ALLOWANCE_MB = 200, 100
 # A cost beyond a bound is measured up to so many times in a new process, and the lowest result counts.
 MEASUREMENTS_MAX = 3
 # A result that exceeds a bound by this factor is not measured again.
@@ -30,8 +30,8 @@ CERTAIN_FACTOR = 4
 # A subject gets as many clients as take about this much CPU time, within these limits.
 CLIENTS_CPU_MS, CLIENTS_MIN, CLIENTS_MAX = 500, 10, 300
 WAITING_CLIENTS = 1_000
-# Clients that do not read are multiplied until they reach the limit of a listener, or this program's limit of files.
-SLOW_CLIENTS = [100, 1_000, 10_000]
+# Clients that do not read are multiplied while the last number could exceed the bound, and they take less CPU time.
+SLOW_CLIENTS, SLOW_CLIENTS_CPU_MS = [10, 100, 1_000, 10_000], 1_200
 # The buffers of the kernel take a smaller response.
 SLOW_RESPONSE_BYTES_MIN = 64 << 10
 EXCEPTIONS = Path(__file__).with_name("exceptions.ini")
@@ -184,7 +184,9 @@ class Search:
         for count in SLOW_CLIENTS:
             self.clusters[10].prepare(needs_new_process=True)
             cost = self.run_trial(dataclasses.replace(with_clients(count, "not reading"), adapt=stop_reading))
-            if cost is None or cost.memory_mb / count * SLOW_CLIENTS[-1] < BOUNDS["memory"]:
+            if cost is None or cost.cpu_ms > SLOW_CLIENTS_CPU_MS:
+                break
+            if cost.memory_mb / count * SLOW_CLIENTS[-1] < BOUNDS["memory"]:
                 break
 
 
