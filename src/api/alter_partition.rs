@@ -117,7 +117,7 @@ fn alter_partition(
     }
     let partition = topic.partition(requested_partition.partition_index);
     let partition = partition.ok_or(ResponseError::UnknownTopicOrPartition)?.to_owned();
-    let isr = requested_isr(requested_partition, ctx.version);
+    let isr = requested_isr(requested_partition, &partition, ctx.version);
     check_partition_change(sender, requested_partition, &isr, &partition)?;
     if isr.iter().any(|member| !is_eligible_for_isr(ctx, member)) {
         return Err(ResponseError::IneligibleReplica);
@@ -172,13 +172,20 @@ fn check_partition_change(
     }
 }
 
-fn requested_isr(requested_partition: &PartitionData, version: i16) -> Cow<'_, [BrokerState]> {
+/// The new ISR. One member more than the partition has replicas makes it invalid, so the rest of a longer list is not read.
+fn requested_isr<'a>(
+    requested_partition: &'a PartitionData,
+    partition: &Partition,
+    version: i16,
+) -> Cow<'a, [BrokerState]> {
+    let members_max = partition.replicas.len() + 1;
     if version >= ISR_EPOCHS_SINCE {
-        return Cow::Borrowed(&requested_partition.new_isr_with_epochs);
+        let members = &requested_partition.new_isr_with_epochs;
+        return Cow::Borrowed(members.get(..members_max).unwrap_or(members));
     }
     let any_epoch =
         |id: &BrokerId| BrokerState::default().with_broker_id(*id).with_broker_epoch(ANY_EPOCH);
-    Cow::Owned(requested_partition.new_isr.iter().map(any_epoch).collect())
+    Cow::Owned(requested_partition.new_isr.iter().take(members_max).map(any_epoch).collect())
 }
 
 /// Whether this broker may be in the ISR: its epoch is the one that the leader knows, and it is not shutting

@@ -214,3 +214,16 @@ fn stale_broker_epoch_is_rejected() {
         assert_eq!(fixture.send_request(&request, 3).error_code, 77);
     }
 }
+
+#[test]
+fn isr_is_read_only_to_one_member_more_than_the_replicas() {
+    for version in [2, 3] {
+        let change = IsrChange::new(&Vec::from_iter(1..=1_000)).modify(|it| it.version = version);
+        let partition = change.cluster.image.partition(topic_id("a"), 0).unwrap().to_owned();
+        assert_eq!(requested_isr(&change.requested_partition, &partition, version).len(), 4);
+        change.assert_outcome(ResponseError::InvalidRequest.code(), &[]);
+        IsrChange::new(&[1, 2, 3, 3])
+            .modify(|change| change.version = version)
+            .assert_outcome(ResponseError::InvalidRequest.code(), &[]);
+    }
+}

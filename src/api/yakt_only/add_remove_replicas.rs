@@ -1,6 +1,8 @@
 //! Adds or removes replicas of a partition: a reassignment that starts from the current replicas, or from the
 //! target of the reassignment in progress.
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::error::ResponseError;
 use serde::{Deserialize, Serialize};
 
@@ -106,8 +108,9 @@ impl ChangeReplicas {
             };
             target.remove(position);
         }
+        let mut named_brokers: BTreeSet<_> = target.iter().copied().collect();
         for id in self.adding.iter().copied().map(BrokerId) {
-            if target.contains(&id) {
+            if !named_brokers.insert(id) {
                 let state = if partition.replicas().contains(&id) {
                     "is a replica already"
                 } else {

@@ -329,6 +329,10 @@ fn replicas_are_moved_by_reassignments() {
     ] {
         assert_rejected(&fixture(), reassign(&adding, &removing), invalid_assignment);
     }
+    // A body of 1 MB has so many ids. Comparing each with all earlier ones takes minutes in this build.
+    let long_list = Vec::from_iter((3..160_000).chain([3]));
+    let refusal = reassign(&long_list, &[]).decide(&fixture().decision_context(0)).unwrap_err();
+    assert!(refusal.text.starts_with("Broker 3 is named twice."), "{refusal}");
     let two_topics =
         TestCluster::new().with_brokers(3).with_topic("t", &[&[1]]).with_topic("u", &[&[1]]);
     assert_rejected(&two_topics, reassign(&[2], &[]), ResponseError::InvalidRequest);
