@@ -72,6 +72,10 @@ impl Image {
     pub fn brokers(&self) -> impl ExactSizeIterator<Item = &BrokerRegistration> {
         self.cluster.brokers.values().map(|broker| &**broker)
     }
+    /// Whether this image shares its registrations of brokers with that one, so that none differs. It takes constant time.
+    pub(crate) fn shares_brokers_with(&self, other: &Self) -> bool {
+        self.cluster.brokers.ptr_eq(&other.cluster.brokers)
+    }
     /// The controller registered under this id.
     pub fn controller(&self, id: BrokerId) -> Option<&ControllerRegistration> {
         self.cluster.controllers.get(&id).map(|controller| &**controller)

@@ -1,6 +1,7 @@
 //! The deleted topics in the metadata log, each in its last state, and the stops and starts of brokers since.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
 
@@ -21,7 +22,7 @@ pub(crate) struct DeletedTopic {
     /// `None`: the topic is known from a backup only.
     pub(crate) deletion_stamp: Option<Stamp>,
     /// The brokers that were not fenced at the deletion.
-    pub(crate) unfenced_brokers: BTreeSet<BrokerId>,
+    pub(crate) unfenced_brokers: Arc<BTreeSet<BrokerId>>,
 }
 
 impl DeletedTopic {
@@ -36,7 +37,7 @@ impl DeletedTopic {
                 .map(|partition| (partition.index(), partition.to_owned()))
                 .collect(),
             deletion_stamp: None,
-            unfenced_brokers: BTreeSet::new(),
+            unfenced_brokers: Arc::default(),
         }
     }
 }
@@ -59,8 +60,10 @@ pub(crate) struct DeletedTopics {
     selected_topics: Option<BTreeSet<String>>,
     /// The last deletion of each topic id.
     topics: BTreeMap<TopicId, DeletedTopic>,
-    /// Since the first deletion, in the order of the log.
-    broker_transitions: Vec<(Stamp, BrokerId, BrokerTransition)>,
+    /// Those of each broker since the first deletion, in the order of the log.
+    broker_transitions: BTreeMap<BrokerId, Vec<(Stamp, BrokerTransition)>>,
+    /// All topics share this set until a broker changes.
+    unfenced_brokers: Option<Arc<BTreeSet<BrokerId>>>,
     /// For the last state that was read.
     pub(super) stop_effects: StopEffects,
 }
@@ -117,17 +120,6 @@ impl DeletedTopics {
         }
     }
 
-    /// The brokers with listeners that were unregistered after this record. They may have registered again.
-    pub(super) fn unregistered_brokers(
-        &self,
-        start_stamp: Stamp,
-    ) -> impl Iterator<Item = BrokerId> {
-        self.broker_transitions.iter().filter_map(move |(stamp, broker, transition)| {
-            (*transition == BrokerTransition::Unregistered && stamp.offset > start_stamp.offset)
-                .then_some(*broker)
-        })
-    }
-
     /// The last deletion of this topic. It may have been restored since.
     pub(crate) fn get(&self, id: TopicId) -> Option<&DeletedTopic> {
         self.topics.get(&id)
@@ -151,13 +143,8 @@ impl DeletedTopics {
         broker: BrokerId,
         start_stamp: Stamp,
     ) -> impl Iterator<Item = (Stamp, BrokerTransition)> {
-        let later_transitions = self
-            .broker_transitions
-            .iter()
-            .filter(move |transition| transition.0.offset > start_stamp.offset);
-        later_transitions
-            .filter(move |transition| transition.1 == broker)
-            .map(|(stamp, _, transition)| (*stamp, *transition))
+        let transitions = self.broker_transitions.get(&broker).into_iter().flatten().copied();
+        transitions.filter(move |(stamp, _)| stamp.offset > start_stamp.offset)
     }
 
     fn add_deletions(&mut self, image_before: &Image, image_after: &Image) {
@@ -183,12 +170,12 @@ impl DeletedTopics {
         let configs = ConfigsWithoutMoves::of(image_before);
         // All transitions of brokers in the same batch count as later.
         let stamp = Stamp { offset: since_offset, time: image_after.last_time() };
+        let unfenced_brokers = self.unfenced_brokers.get_or_insert_with(|| {
+            let brokers = image_before.brokers().filter(|broker| !broker.fenced);
+            Arc::new(brokers.map(|broker| broker.id).collect())
+        });
         for topic in deleted_topics {
-            let unfenced_brokers = image_before
-                .brokers()
-                .filter(|broker| !broker.fenced)
-                .map(|broker| broker.id)
-                .collect();
+            let unfenced_brokers = Arc::clone(unfenced_brokers);
             let topic = DeletedTopic::from_view(topic, &configs);
             self.topics.insert(
                 topic.id,
@@ -202,9 +189,10 @@ impl DeletedTopics {
         let unregistered_brokers = image_before.brokers().filter(|broker| {
             !broker.end_points.is_empty() && image_after.broker(broker.id).is_none()
         });
-        self.broker_transitions.extend(
-            unregistered_brokers.map(|broker| (stamp, broker.id, BrokerTransition::Unregistered)),
-        );
+        for broker in unregistered_brokers {
+            let transitions = self.broker_transitions.entry(broker.id).or_default();
+            transitions.push((stamp, BrokerTransition::Unregistered));
+        }
         for current_broker in
             image_after.brokers().filter(|broker| broker.stamp.offset >= image_before.end_offset())
         {
@@ -218,10 +206,10 @@ impl DeletedTopics {
                 (!was_fenced && current_broker.fenced, BrokerTransition::Fenced),
             ];
             let applicable = transitions.into_iter().filter(|(applies, _)| *applies);
-            self.broker_transitions.extend(
-                applicable
-                    .map(|(_, transition)| (current_broker.stamp, current_broker.id, transition)),
-            );
+            self.broker_transitions
+                .entry(current_broker.id)
+                .or_default()
+                .extend(applicable.map(|(_, transition)| (current_broker.stamp, transition)));
         }
     }
 }
@@ -229,6 +217,10 @@ impl DeletedTopics {
 impl ChangeObserver for DeletedTopics {
     fn on_batch(&mut self, image_before: &Image, image_after: &Image) {
         self.add_deletions(image_before, image_after);
+        if image_after.shares_brokers_with(image_before) {
+            return;
+        }
+        self.unfenced_brokers = None;
         if !self.topics.is_empty() {
             self.add_transitions(image_before, image_after);
         }
@@ -237,5 +229,41 @@ impl ChangeObserver for DeletedTopics {
     fn reset(&mut self) {
         self.topics.clear();
         self.broker_transitions.clear();
+        self.unfenced_brokers = None;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::records::RemoveTopicRecord;
+    use crate::rules::test_cluster::{TestCluster, topic_id};
+
+    #[test]
+    fn deletions_share_the_unfenced_brokers_until_a_broker_changes() {
+        let mut cluster = TestCluster::new().with_brokers(3);
+        for name in ["a", "b", "c"] {
+            cluster = cluster.with_topic(name, &[&[1]]);
+        }
+        let mut history = DeletedTopics::default();
+        for deleted_topic in [Some("a"), Some("b"), None, Some("c")] {
+            let image_before = cluster.image.clone();
+            match deleted_topic {
+                Some(name) => {
+                    cluster.write_records([RemoveTopicRecord { topic_id: topic_id(name) }])
+                }
+                None => cluster = cluster.with_fenced_brokers(&[3]),
+            }
+            history.on_batch(&image_before, &cluster.image);
+        }
+        let [a, b, c] = ["a", "b", "c"].map(|name| history.get(topic_id(name)).unwrap());
+        assert!(Arc::ptr_eq(&a.unfenced_brokers, &b.unfenced_brokers));
+        assert_eq!((a.unfenced_brokers.len(), c.unfenced_brokers.len()), (3, 2));
+        let transitions = |topic: &DeletedTopic| {
+            let transitions =
+                history.broker_transitions(BrokerId(3), topic.deletion_stamp.unwrap());
+            transitions.map(|(_, transition)| transition).collect::<Vec<_>>()
+        };
+        assert_eq!((transitions(b), transitions(c)), (vec![BrokerTransition::Fenced], Vec::new()));
     }
 }

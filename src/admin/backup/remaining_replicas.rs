@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::deleted_topics::{BrokerTransition, DeletedTopic, DeletedTopics};
-use super::stop_effects::{AffectedCounts, StopEffects};
+use super::stop_effects::AffectedCounts;
 use crate::api::yakt_only::{RestoreTopic, RestoredPartition};
 use crate::ids::{BrokerId, ConfigResource, Millis, TopicId};
 use crate::image::{Image, Partition};
@@ -40,15 +40,15 @@ pub(crate) enum ReplicaFiles {
     Removed,
 }
 
-/// The replicas of one deleted topic on all brokers that are registered, or were at any time since the deletion.
+/// The replicas of one deleted topic on all brokers that are registered, or were at any time since the deletion. A broker
+/// is examined only when it is asked for, because a plan can have thousands of topics that few of the brokers have held.
 #[derive(Debug)]
 pub(crate) struct RemainingReplicas<'a> {
     pub(crate) topic: &'a DeletedTopic,
+    history: &'a DeletedTopics,
     image: &'a Image,
-    stop_effects: &'a StopEffects,
-    files: BTreeMap<BrokerId, ReplicaFiles>,
-    /// The brokers that were started since the deletion.
-    restarted_brokers: BTreeSet<BrokerId>,
+    now: Millis,
+    delay_in_file: Option<Millis>,
 }
 
 /// Records of a deleted topic that only `yakt strays` can restore.
@@ -92,55 +92,51 @@ impl<'a> RemainingReplicas<'a> {
         now: Millis,
         delay_in_file: Option<Millis>,
     ) -> Self {
-        let mut remaining_replicas = Self {
-            topic,
-            image,
-            stop_effects: &history.stop_effects,
-            files: BTreeMap::new(),
-            restarted_brokers: BTreeSet::new(),
-        };
-        // A broker without a listener was registered for placement only, and has no records.
-        let registered_brokers =
-            image.brokers().filter(|broker| !broker.end_points.is_empty()).map(|broker| broker.id);
-        let unregistered_brokers =
-            topic.deletion_stamp.into_iter().flat_map(|stamp| history.unregistered_brokers(stamp));
-        for id in registered_brokers.chain(unregistered_brokers) {
-            let Some(deletion_stamp) = topic.deletion_stamp else {
-                // Each stopped broker may have been offline at the deletion.
-                if !remaining_replicas.is_active(id) {
-                    remaining_replicas.files.insert(id, ReplicaFiles::Stray);
-                }
-                continue;
-            };
-            let delay_ms = delete_delay_ms(image, id, delay_in_file);
-            let transitions = history.broker_transitions(id, deletion_stamp);
-            let transitions: Vec<_> =
-                transitions.map(|(stamp, transition)| (stamp.time, transition)).collect();
-            let was_unfenced = topic.unfenced_brokers.contains(&id);
-            let files = files_after_transitions(
-                deletion_stamp.time,
-                was_unfenced,
-                &transitions,
-                delay_ms,
-                now,
-            );
-            remaining_replicas.files.insert(id, files);
-            if transitions.iter().any(|(_, transition)| *transition == BrokerTransition::Registered)
-            {
-                remaining_replicas.restarted_brokers.insert(id);
-            }
-        }
-        remaining_replicas
+        Self { topic, history, image, now, delay_in_file }
     }
 
     /// What this broker has done with its replicas.
     pub(crate) fn replica_files(&self, broker: BrokerId) -> ReplicaFiles {
-        self.files.get(&broker).copied().unwrap_or(ReplicaFiles::Removed)
+        if !self.may_have_stored_records(broker) {
+            return ReplicaFiles::Removed;
+        }
+        let Some(deletion_stamp) = self.topic.deletion_stamp else {
+            // Each stopped broker may have been offline at the deletion.
+            return if self.is_active(broker) {
+                ReplicaFiles::Removed
+            } else {
+                ReplicaFiles::Stray
+            };
+        };
+        let transitions = self.history.broker_transitions(broker, deletion_stamp);
+        let transitions: Vec<_> =
+            transitions.map(|(stamp, transition)| (stamp.time, transition)).collect();
+        files_after_transitions(
+            deletion_stamp.time,
+            self.topic.unfenced_brokers.contains(&broker),
+            &transitions,
+            delete_delay_ms(self.image, broker, self.delay_in_file),
+            self.now,
+        )
     }
 
     /// Whether this broker was started since the deletion.
     pub(crate) fn has_restarted(&self, broker: BrokerId) -> bool {
-        self.restarted_brokers.contains(&broker)
+        self.may_have_stored_records(broker)
+            && self.has_transition(broker, BrokerTransition::Registered)
+    }
+
+    /// A broker without a listener was registered for placement only, and has no records.
+    fn may_have_stored_records(&self, broker: BrokerId) -> bool {
+        self.image.broker(broker).is_some_and(|broker| !broker.end_points.is_empty())
+            || self.has_transition(broker, BrokerTransition::Unregistered)
+    }
+
+    /// Whether the log shows this transition of the broker since the deletion.
+    fn has_transition(&self, broker: BrokerId, transition: BrokerTransition) -> bool {
+        self.topic.deletion_stamp.is_some_and(|stamp| {
+            self.history.broker_transitions(broker, stamp).any(|(_, it)| it == transition)
+        })
     }
 
     /// The brokers that may still have records of the partition.
@@ -210,8 +206,9 @@ impl<'a> RemainingReplicas<'a> {
             if candidates.iter().any(|id| chosen_brokers.contains(id)) {
                 continue;
             }
-            let effect_with =
-                |id: &BrokerId| self.stop_effects.of_stopping(&(&chosen_brokers | &[*id].into()));
+            let effect_with = |id: &BrokerId| {
+                self.history.stop_effects.of_stopping(&(&chosen_brokers | &[*id].into()))
+            };
             let best_broker = candidates.into_iter().min_by_key(effect_with);
             chosen_brokers.extend(best_broker);
         }
@@ -226,7 +223,7 @@ impl<'a> RemainingReplicas<'a> {
         let records = RecordsToSave {
             topic_name,
             topic_id,
-            affected_partitions: self.stop_effects.of_stopping(&running_brokers),
+            affected_partitions: self.history.stop_effects.of_stopping(&running_brokers),
             running_brokers,
             stopped_brokers,
             until_removal_ms: removals.min(),

@@ -13,9 +13,17 @@ pub(crate) struct AffectedCounts {
     pub(crate) under_min_isr: usize,
 }
 
-/// The number of partitions for each ISR and `min.insync.replicas`, under each member of the ISR.
+/// An ISR and `min.insync.replicas`.
+type IsrGroup = (Vec<BrokerId>, usize);
+
+/// The partitions that have a leader, as far as a stop depends on them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct StopEffects(BTreeMap<BrokerId, BTreeMap<(Vec<BrokerId>, usize), usize>>);
+pub(super) struct StopEffects {
+    /// The number of partitions in each group, under each member of its ISR.
+    groups: BTreeMap<BrokerId, BTreeMap<IsrGroup, usize>>,
+    /// The effect of each broker alone, which every deleted topic asks for.
+    of_single_brokers: BTreeMap<BrokerId, AffectedCounts>,
+}
 
 impl StopEffects {
     /// Reads all partitions.
@@ -31,17 +39,28 @@ impl StopEffects {
         let mut effects = Self::default();
         for (group, count) in groups {
             for member in &group.0 {
-                effects.0.entry(*member).or_default().insert(group.clone(), count);
+                effects.groups.entry(*member).or_default().insert(group.clone(), count);
             }
         }
+        let brokers = effects.groups.keys();
+        effects.of_single_brokers = brokers.map(|id| (*id, effects.count(&[*id].into()))).collect();
         effects
     }
 
     /// The partitions that suffer if these brokers are stopped together.
     pub(super) fn of_stopping(&self, brokers: &BTreeSet<BrokerId>) -> AffectedCounts {
+        match brokers.first() {
+            Some(broker) if brokers.len() == 1 => {
+                self.of_single_brokers.get(broker).copied().unwrap_or_default()
+            }
+            _ => self.count(brokers),
+        }
+    }
+
+    fn count(&self, brokers: &BTreeSet<BrokerId>) -> AffectedCounts {
         let mut counts = AffectedCounts::default();
         for broker in brokers {
-            for ((isr, min_isr), count) in self.0.get(broker).into_iter().flatten() {
+            for ((isr, min_isr), count) in self.groups.get(broker).into_iter().flatten() {
                 // Each group is counted for the first of its members that stops.
                 if isr.iter().find(|id| brokers.contains(*id)) != Some(broker) {
                     continue;
