@@ -1,6 +1,7 @@
 //! The event loop around [`QuorumController`]: waits for events, runs steps and carries out their effects. It
 //! contains no Kafka logic.
 
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -31,6 +32,8 @@ use crate::time_and_random::{Clock, Ticks};
 
 /// Most requests taken from a mailbox at a time, before quorum events are polled again.
 const REQUESTS_PER_POLL_MAX: usize = 64;
+/// After this time a step begins no further request. Raft, which shares the worker, and the requests of brokers go first then.
+const STEP_MS_MAX: i64 = 10;
 
 /// What the elections of this node depend on after its last step; `None` unless it leads.
 pub(crate) type SharedElectionState = Arc<Mutex<Option<ElectionState>>>;
@@ -46,6 +49,8 @@ pub struct ControllerLoop {
     client_requests: mpsc::Receiver<QueuedRequest>,
     broker_requests: mpsc::Receiver<QueuedRequest>,
     linger: AppendLinger,
+    /// The requests that the last step had no time for. No request of a client is taken while there are any.
+    undecided_requests: VecDeque<QueuedRequest>,
     heartbeats: Arc<Mutex<Vec<SeenHeartbeat>>>,
     broker_disconnects: mpsc::Receiver<DisconnectedBroker>,
     broker_fetches: mpsc::Receiver<BrokerFetch>,
@@ -91,6 +96,7 @@ impl ControllerLoop {
         (
             Self {
                 linger: AppendLinger::new(controller.settings().added().append_linger_ms),
+                undecided_requests: VecDeque::new(),
                 controller,
                 clock,
                 is_clock_reliable: Box::new(|| false),
@@ -175,6 +181,7 @@ impl ControllerLoop {
             let (timer, linger_timer) =
                 (self.wait_until(deadline), self.wait_until(self.linger.deadline()));
             let takes_requests = self.controller.takes_requests();
+            let has_undecided_requests = !self.undecided_requests.is_empty();
             tokio::select! {
                 biased;
                 event = self.quorum_events.recv() => match event {
@@ -206,6 +213,10 @@ impl ControllerLoop {
                 }
                 1.. = self.broker_fetches.recv_many(&mut fetches, FETCHES_MAX) => {
                     self.step(ControllerEvent::Fetches(std::mem::take(&mut fetches)));
+                }
+                () = std::future::ready(()), if takes_requests && has_undecided_requests => {
+                    tokio::task::yield_now().await;
+                    self.decide_requests();
                 }
                 count = self.client_requests.recv_many(&mut from_clients, REQUESTS_PER_POLL_MAX), if takes_requests => {
                     if count == 0 { return }
@@ -247,10 +258,12 @@ impl ControllerLoop {
 
     /// Passes on what the logs of brokers have shown, while diverged brokers can block registrations or a
     /// request needs to know the followers.
-    fn step_broker_logs(&mut self, requests: &[QueuedRequest]) {
+    fn step_broker_logs(&mut self) {
         let diverged_brokers = self.observers.diverged_brokers().all();
-        let needs_observer_positions =
-            requests.iter().any(|queued_request| queued_request.request.needs_observer_positions());
+        let needs_observer_positions = self
+            .undecided_requests
+            .iter()
+            .any(|queued_request| queued_request.request.needs_observer_positions());
         if diverged_brokers.is_empty() && !self.has_reported_divergence && !needs_observer_positions
         {
             return;
@@ -274,21 +287,47 @@ impl ControllerLoop {
         if requests.is_empty() {
             return;
         }
-        self.step_broker_logs(&requests);
-        if let Some(files) = &self.broker_files {
-            self.controller.set_broker_files(files.borrow().clone());
-        }
         requests.iter_mut().for_each(|queued_request| {
             self.loop_metrics.record_dequeue(queued_request, self.controller.ahead())
         });
+        let has_undecided_requests = !self.undecided_requests.is_empty();
+        self.undecided_requests.extend(requests);
+        if has_undecided_requests {
+            // Brokers pass the clients, as they do in the mailboxes. The sort keeps the order of each.
+            let requests = self.undecided_requests.make_contiguous();
+            requests.sort_by_key(|queued_request| queued_request.request.broker().is_none());
+        }
+        self.decide_requests();
+    }
+
+    /// Decides as many requests as one step has time for.
+    fn decide_requests(&mut self) {
+        self.step_broker_logs();
+        if let Some(files) = &self.broker_files {
+            self.controller.set_broker_files(files.borrow().clone());
+        }
         let end_offset = |it: &QuorumController| it.ahead().map_or(0, |image| image.end_offset());
         let first_offset = end_offset(&self.controller);
-        self.step(ControllerEvent::Requests(requests));
-        self.linger.note_records(end_offset(&self.controller) - first_offset, now);
+        let now = self.step_time();
+        self.correct_log_time(now);
+        let is_time_up = || self.clock.ticks().ms_since(now.ticks) >= STEP_MS_MAX;
+        let effects = self.controller.step_requests(&mut self.undecided_requests, now, is_time_up);
+        self.carry_out(effects, None, now);
+        self.linger.note_records(end_offset(&self.controller) - first_offset, now.ticks);
+    }
+
+    fn step_time(&self) -> StepTime {
+        StepTime { millis: self.clock.now(), ticks: self.clock.ticks() }
+    }
+
+    fn correct_log_time(&mut self, now: StepTime) {
+        if let Some(effects) = self.controller.correct_log_time(now, &self.is_clock_reliable) {
+            self.carry_out(effects, None, now);
+        }
     }
 
     fn step(&mut self, event: ControllerEvent) {
-        let now = StepTime { millis: self.clock.now(), ticks: self.clock.ticks() };
+        let now = self.step_time();
         let mut completed_proposal = None;
         if let ControllerEvent::Quorum(quorum_event) = &event {
             self.loop_metrics.record_quorum_event(quorum_event, self.controller.node_id());
@@ -311,9 +350,8 @@ impl ControllerLoop {
                 }
                 _ => {}
             }
-        } else if let Some(effects) = self.controller.correct_log_time(now, &self.is_clock_reliable)
-        {
-            self.carry_out(effects, None, now);
+        } else {
+            self.correct_log_time(now);
         }
         let effects = self.controller.step(event, now);
         *lock(&self.election_state) = self.controller.leader_soft_state().map(ElectionState::of);
@@ -377,14 +415,16 @@ impl ControllerLoop {
 }
 
 /// Adds the requests that have reached other connections, so that all share one log entry. tokio runs a task directly after the
-/// one that has woken it, so the first request would otherwise be decided alone.
+/// one that has woken it, so the first request would otherwise be decided alone. It also yields if there is no room for
+/// them, or a full mailbox would be decided without a pause.
 async fn add_arrived_requests(
     mailbox: &mut mpsc::Receiver<QueuedRequest>,
     requests: &mut Vec<QueuedRequest>,
 ) {
     let free_count = REQUESTS_PER_POLL_MAX.saturating_sub(requests.len());
-    if free_count > 0 {
-        tokio::task::yield_now().await;
-        requests.extend(std::iter::from_fn(|| mailbox.try_recv().ok()).take(free_count));
-    }
+    tokio::task::yield_now().await;
+    requests.extend(std::iter::from_fn(|| mailbox.try_recv().ok()).take(free_count));
 }
+
+#[cfg(test)]
+mod tests;

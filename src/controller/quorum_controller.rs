@@ -143,6 +143,31 @@ impl QuorumController {
         effects
     }
 
+    /// Works like a step with [`ControllerEvent::Requests`], but a leader ends it after the first request at which `is_time_up`.
+    /// The others stay in `requests`.
+    pub(super) fn step_requests(
+        &mut self,
+        requests: &mut VecDeque<QueuedRequest>,
+        now: StepTime,
+        is_time_up: impl Fn() -> bool,
+    ) -> StepEffects {
+        self.extend_sessions_after_pause(now);
+        let Some(leader) = &mut self.leader else {
+            return self.step(ControllerEvent::Requests(requests.drain(..).collect()), now);
+        };
+        let mut effects = StepEffects::default();
+        let mut active =
+            ActiveController { leader, node: &mut self.node, effects: &mut effects, now };
+        while let Some(queued_request) = requests.pop_front() {
+            active.on_request(queued_request);
+            if is_time_up() {
+                break;
+            }
+        }
+        active.end_step();
+        effects
+    }
+
     /// Extends all broker sessions if the controller was paused (a stopped process, a starved machine, a long
     /// step), because it could not receive heartbeats meanwhile. [`QuorumController::wake_at`] ensures that a
     /// leader with sessions never goes that long between two steps otherwise.
@@ -287,6 +312,10 @@ impl ActiveController<'_> {
             ControllerEvent::Quorum(event) => self.on_quorum_event(event),
             ControllerEvent::Tick => self.on_tick(),
         }
+        self.end_step();
+    }
+
+    fn end_step(mut self) {
         self.elect_after_unfencing();
         self.leader.soft_state.unclean_checks.next_at = self.leader.schedule.next_unclean_check();
         self.submit_batch();
