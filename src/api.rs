@@ -249,11 +249,19 @@ pub trait AnyResponse: Any + Send {
     fn append_to(&self, out: &mut BytesMut, version: i16) -> anyhow::Result<()>;
     /// The response struct, for the HTTP API.
     fn into_any(self: Box<Self>) -> Box<dyn Any>;
+    /// The length of the body in this version, if it can be found without encoding.
+    #[doc(hidden)]
+    fn encoded_bytes(&self, _version: i16) -> Option<usize> {
+        None
+    }
 }
 
 impl<T: Message + Encodable + Any + Send> AnyResponse for T {
     fn append_to(&self, out: &mut BytesMut, version: i16) -> anyhow::Result<()> {
         Encodable::encode(self, out, codec_version::<T>(version))
+    }
+    fn encoded_bytes(&self, version: i16) -> Option<usize> {
+        self.compute_size(codec_version::<T>(version)).ok()
     }
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
         self

@@ -26,7 +26,6 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::yield_now;
 use tokio::time::{Sleep, sleep};
 
-use crate::api::{self, ApiHandler};
 use crate::metrics::CloseReason;
 use crate::security;
 use crate::sockets::ConnectionStream;
@@ -39,6 +38,7 @@ use super::context::WireContext;
 use super::dispatch::Dispatcher;
 use super::frame::{FrameBuffer, set_frame_length};
 use super::memory_budget::{RequesterKind, memory_class};
+use super::outcome::RequestOutcome;
 use super::pending_request::PendingRequest;
 use super::read_turns::{ConnectionTurn, ROUND_ITEMS_MAX, request_items};
 use super::session::ClientSession;
@@ -56,7 +56,7 @@ const SENT_BYTES_PER_ITEM: usize = BYTES_PER_POLL_MAX / ROUND_ITEMS_MAX;
 /// A connection closes if it takes no byte of a fetch's records for this time, because other fetches need their memory.
 /// Brokers give up much earlier.
 const FETCH_STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// A longer request of a read is decoded only in its turn.
+/// A longer request is checked and decoded only in its turn.
 const SHORT_REQUEST_BYTES_MAX: usize = 4 * 1024;
 /// Most bytes read at once.
 const READ_BYTES: usize = 64 * 1024;
@@ -300,16 +300,12 @@ impl ConnectionTask {
         }
     }
 
-    /// Whether the next request may be decoded now. Only a long request of a read needs a turn for that.
+    /// Whether the next request may be decoded now. Only a long request needs a turn for that.
     fn take_turn_for_request(&mut self, cx: &mut Context<'_>) -> bool {
-        let is_read = || {
-            let api = self.read_buffer.key().and_then(api::find);
-            api.is_some_and(|api| matches!(api.kind, ApiHandler::Read(_)))
-        };
-        match self.read_buffer.complete_frame_len() {
-            Some(length) if length > SHORT_REQUEST_BYTES_MAX && is_read() => {
-                let turns = &self.dispatcher.reads.lines().long_requests;
-                self.turn.take(turns, request_items(length), cx)
+        match self.read_buffer.complete_frame_len().zip(self.read_buffer.key()) {
+            Some((length, key)) if length > SHORT_REQUEST_BYTES_MAX => {
+                let turns = self.dispatcher.reads.lines().line_for_long_request(key);
+                turns.is_none_or(|turns| self.turn.take(turns, request_items(length), cx))
             }
             _ => true,
         }
@@ -354,6 +350,9 @@ impl ConnectionTask {
             let WireContext { metrics, clock, .. } = &self.dispatcher.context;
             let response_start = self.write_buffer.len();
             let requester = RequesterKind::from_api_key(request.api_key);
+            if requester == RequesterKind::Client && request.exceeds_memory_budget(&outcome) {
+                outcome = RequestOutcome::Close(CloseReason::Memory);
+            }
             let large_body = request.take_large_body(&mut outcome, OUT_BYTES_MAX);
             let finish_result =
                 request.finish(&outcome, metrics, clock.ticks(), &mut self.write_buffer);

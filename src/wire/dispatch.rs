@@ -34,7 +34,7 @@ use super::pending_request::{
     ShutdownPolicy,
 };
 use super::pre_auth_responses;
-use super::read_requests::ReadHandler;
+use super::read_requests::{ReadBody, ReadHandler};
 use super::read_turns::ReadSender;
 use super::rejection_log::RejectionLog;
 use super::session::ClientSession;
@@ -168,13 +168,10 @@ impl Dispatcher {
         // Forwarded requests are not forwarded again, and brokers find the leader themselves.
         let may_forward = matches!(format.wrapper, ResponseWrapper::Plain);
         Ok(match row.kind {
-            ApiHandler::Read(decode) => {
-                let request = decode(kafka_request.body.clone(), kafka_request.version);
-                RequestStage::Read {
-                    request: request.map_err(|_| CloseReason::Malformed)?,
-                    kafka_request,
-                }
-            }
+            ApiHandler::Read(decode) => RequestStage::Read {
+                request: ReadBody::new(decode, &kafka_request)?,
+                kafka_request,
+            },
             ApiHandler::Write(write) => {
                 self.submit_write(row, write, kafka_request, may_forward, session)?
             }

@@ -25,6 +25,8 @@ pub const SMALL_BYTES_MAX: usize = 64 * 1024;
 /// This fraction (one part in four) is reserved for brokers and controllers, so that clients that send or
 /// read slowly cannot stop the replication of the log.
 const NODE_RESERVE_DIVISOR: usize = 4;
+/// What the connections of clients can take together.
+pub(super) const CLIENT_BYTES_MAX: usize = BIG_BYTES_MAX - BIG_BYTES_MAX / NODE_RESERVE_DIVISOR;
 /// This fraction of that reserve (a half) is for Raft's requests alone: four frames of the largest size.
 const RAFT_RESERVE_DIVISOR: usize = 2;
 

@@ -11,7 +11,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::FutureExt;
 use tokio::sync::oneshot;
 
-use crate::api::{self, AnyReadRequest, ApiFlag, RemovedVersion};
+use crate::api::{self, ApiFlag, RemovedVersion};
 use crate::controller::BoxedFuture;
 use crate::controller::kafka_request::KafkaRequest;
 use crate::controller::leader_router::{AsyncApiHandler, WriteReply};
@@ -21,11 +21,14 @@ use crate::metrics::{CloseReason, Metrics};
 use crate::refusal::Refusal;
 use crate::time_and_random::Ticks;
 
+use super::connection::OUT_BYTES_MAX;
 use super::dispatch::Dispatcher;
 use super::envelope;
 use super::frame::{ResponseFrameHeader, put_frame};
+use super::memory_budget::{CLIENT_BYTES_MAX, SMALL_BYTES_MAX};
 use super::metadata_fetch::SplitResponse;
 use super::outcome::RequestOutcome;
+use super::read_requests::ReadBody;
 use super::read_turns::ReadSender;
 use super::session::ClientSession;
 
@@ -60,7 +63,7 @@ pub(super) enum RequestTiming {
 /// The progress of a request.
 pub(super) enum RequestStage {
     /// To be answered from the published state when the earlier requests are answered.
-    Read { request: Box<dyn AnyReadRequest>, kafka_request: KafkaRequest },
+    Read { request: ReadBody, kafka_request: KafkaRequest },
     /// A Fetch or FetchSnapshot, to be authorized and served when the earlier requests are answered.
     Fetch(QueuedFetch),
     /// A request about the quorum, to be passed to its handler when the earlier requests are answered.
@@ -201,6 +204,19 @@ impl PendingRequest {
             (ResponseWrapper::Envelope(_), outcome) => envelope::error_reason(outcome),
             _ => None,
         }
+    }
+
+    /// Whether the encoded response could never get its memory. That is checked beforehand for a long request, because its
+    /// response can repeat one message for each element, and take a hundred times as much.
+    pub(super) fn exceeds_memory_budget(&self, outcome: &RequestOutcome) -> bool {
+        let (RequestOutcome::Answer(response) | RequestOutcome::Refused(_, response)) = outcome
+        else {
+            return false;
+        };
+        self.memory_bytes > SMALL_BYTES_MAX
+            && response
+                .encoded_bytes(self.response_format.version)
+                .is_some_and(|bytes| bytes > CLIENT_BYTES_MAX + OUT_BYTES_MAX)
     }
 
     /// Takes an encoded body of more than `bytes_max`, or the large records of a fetch, out of `outcome`, if they go
@@ -354,5 +370,35 @@ impl ResponseFormat {
         let mut body = BytesMut::new();
         outcome.encode_body(self.version, &mut body)?;
         removed_version.put_response(&body, out)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kafka_protocol::messages::CreateAclsResponse;
+    use kafka_protocol::messages::create_acls_response::AclCreationResult;
+
+    use super::*;
+
+    #[test]
+    fn response_beyond_the_budget_is_found_without_encoding_it() {
+        let header = ResponseFrameHeader { correlation_id: 1, flexible: true };
+        let request = PendingRequest {
+            api_key: 30,
+            response_format: ResponseFormat::without_wrapper(header, 3),
+            stage: RequestStage::Taken,
+            received_at: Ticks(0),
+            result_end_offset: 0,
+            timing: RequestTiming::Working,
+            memory_bytes: 1 << 20,
+        };
+        let result =
+            AclCreationResult::default().with_error_message(Some("x".repeat(1 << 20).into()));
+        for (megabytes, is_too_large) in [(383, false), (385, true)] {
+            let response =
+                CreateAclsResponse::default().with_results(vec![result.clone(); megabytes]);
+            let outcome = RequestOutcome::Answer(Box::new(response));
+            assert_eq!(request.exceeds_memory_budget(&outcome), is_too_large);
+        }
     }
 }

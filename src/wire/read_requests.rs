@@ -1,12 +1,13 @@
 //! Reads: answered from the published state of this node, without delaying other requests.
 //!
-//! A read takes two turns (`read_turns.rs`). The first one, by the size of its request, finds the size of the response and
-//! the missing topics. The second one, by the size of the response, creates the response.
+//! A read takes two turns (`read_turns.rs`). The first one, by the size of its request, decodes a long request, and finds the size
+//! of the response and the missing topics. The second one, by the size of the response, creates the response.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::sync::Semaphore;
 
 use crate::api::{AnyReadRequest, COUNTED_ITEMS_MAX, COUNTING_APIS};
@@ -63,16 +64,44 @@ struct SharedReadState {
     topic_creator: TopicCreator,
 }
 
+type DecodeRead = fn(Bytes, i16) -> anyhow::Result<Box<dyn AnyReadRequest>>;
+
+/// The body of a read that has passed the check of its schema.
+pub(super) enum ReadBody {
+    Decoded(Box<dyn AnyReadRequest>),
+    /// It is so long that its first turn is on a thread, which decodes it.
+    Encoded(DecodeRead),
+}
+
+impl ReadBody {
+    pub(super) fn new(decode: DecodeRead, request: &KafkaRequest) -> Result<Self, CloseReason> {
+        let body = Self::Encoded(decode);
+        if request_items(request.body.len()) > SMALL_READ_ITEMS_MAX {
+            return Ok(body);
+        }
+        body.decode(request).map(Self::Decoded)
+    }
+
+    fn decode(self, request: &KafkaRequest) -> Result<Box<dyn AnyReadRequest>, CloseReason> {
+        match self {
+            Self::Decoded(read_request) => Ok(read_request),
+            Self::Encoded(decode) => {
+                decode(request.body.clone(), request.version).map_err(|_| CloseReason::Malformed)
+            }
+        }
+    }
+}
+
 /// A read that is authorized.
 struct Read {
     shared: Arc<SharedReadState>,
-    request: Box<dyn AnyReadRequest>,
     kafka_request: KafkaRequest,
 }
 
 /// What the first turn of a read has found in `state`.
 struct ExaminedRead {
     read: Read,
+    request: Box<dyn AnyReadRequest>,
     state: Arc<PublishedState>,
     response_items: usize,
     missing_topics: Option<MissingTopics>,
@@ -97,7 +126,7 @@ impl ReadHandler {
     /// Answers a read in its turn.
     pub(super) fn begin_read(
         &self,
-        request: Box<dyn AnyReadRequest>,
+        body: ReadBody,
         kafka_request: KafkaRequest,
         sender: ReadSender,
         budget: &Arc<MemoryBudget>,
@@ -113,12 +142,10 @@ impl ReadHandler {
         {
             return RequestStage::Done(outcome);
         }
-        let read = Read { shared: Arc::clone(&self.shared), request, kafka_request };
+        let read = Read { shared: Arc::clone(&self.shared), kafka_request };
         let budget = Arc::clone(budget);
         let response = async move {
-            read.answer_in_turn(sender, &budget)
-                .await
-                .unwrap_or(RequestOutcome::Close(CloseReason::Failed))
+            read.answer_in_turn(body, sender, &budget).await.unwrap_or_else(RequestOutcome::Close)
         };
         RequestStage::Async { response: Box::pin(response), on_shutdown: ShutdownPolicy::Cancel }
     }
@@ -146,12 +173,12 @@ impl ReadHandler {
 }
 
 impl Read {
-    /// `None` after a panic on the thread of a queue.
     async fn answer_in_turn(
         self,
+        body: ReadBody,
         sender: ReadSender,
         budget: &MemoryBudget,
-    ) -> Option<RequestOutcome> {
+    ) -> Result<RequestOutcome, CloseReason> {
         let shared = Arc::clone(&self.shared);
         let SharedReadState { context, lines, topic_creator } = &*shared;
         if BOOTSTRAP_APIS.contains(&self.kafka_request.api)
@@ -163,13 +190,15 @@ impl Read {
         let request_items = request_items(self.kafka_request.body.len());
         let is_counted = COUNTING_APIS.contains(&self.kafka_request.api);
         let examined_items = request_items.max(if is_counted { COUNTING_ITEMS } else { 0 });
-        let ExaminedRead { read, state, response_items, missing_topics } =
+        let ExaminedRead { read, request, state, response_items, missing_topics } =
             match lines.line_for(examined_items, sender) {
                 ReadLine::OnWorkers(turns) => {
                     turns.take(examined_items).await;
-                    self.examine()?
+                    self.examine(body)?
                 }
-                ReadLine::OnThread(queue) => queue.run(|| self.examine()).await.ok()??,
+                ReadLine::OnThread(queue) => {
+                    queue.run(|| self.examine(body)).await.map_err(|_| CloseReason::Failed)??
+                }
             };
 
         let (mut state_before_creation, mut settings) = (None, None);
@@ -193,17 +222,18 @@ impl Read {
         // Most responses repeat the elements of their request.
         let items = response_items.max(request_items);
         let version = read.kafka_request.version;
-        let respond = move || read.respond(state_before_creation, settings.as_deref());
+        let respond = move || read.respond(&*request, state_before_creation, settings.as_deref());
         match lines.line_for(items, sender) {
             ReadLine::OnWorkers(turns) => {
                 turns.take(items).await;
-                Some(respond())
+                Ok(respond())
             }
             ReadLine::OnThread(queue) => {
-                let wait_max = MEMORY_WAIT_PER_ITEM.saturating_mul(items.try_into().ok()?);
+                let wait_max =
+                    MEMORY_WAIT_PER_ITEM.saturating_mul(items.try_into().unwrap_or(u32::MAX));
                 let memory = budget.wait_while_short(wait_max);
                 let outcome = queue.run_after(memory, move || respond().into_encoded(version));
-                Some(match outcome.await.ok()? {
+                Ok(match outcome.await.map_err(|_| CloseReason::Failed)? {
                     RequestOutcome::Body(body) if body.len() > OUT_BYTES_MAX => {
                         RequestOutcome::Body(queue.free_after_use(body))
                     }
@@ -213,33 +243,36 @@ impl Read {
         }
     }
 
-    /// Looks at the newest state. `None` after a panic.
-    fn examine(self) -> Option<ExaminedRead> {
+    /// Looks at the newest state.
+    fn examine(self, body: ReadBody) -> Result<ExaminedRead, CloseReason> {
+        let request = body.decode(&self.kafka_request)?;
         let context = &self.shared.context;
         let state = Arc::clone(&context.published.borrow());
         let view = read_context(context, &state, &self.kafka_request);
-        let (response_items, missing_topics) = self.catch_panic(|| {
+        let result = self.catch_panic(|| {
             let has_leader = state.quorum.leader.is_some();
-            let missing_topics = has_leader.then(|| MissingTopics::find(&*self.request, &view));
-            (self.request.max_items_in_response(&view), missing_topics.flatten())
-        })?;
-        Some(ExaminedRead { read: self, state, response_items, missing_topics })
+            let missing_topics = has_leader.then(|| MissingTopics::find(&*request, &view));
+            (request.max_items_in_response(&view), missing_topics.flatten())
+        });
+        let (response_items, missing_topics) = result.ok_or(CloseReason::Failed)?;
+        Ok(ExaminedRead { read: self, request, state, response_items, missing_topics })
     }
 
     /// Responds from `state`, or else from the newest state; with `settings`, or else with those of this node.
     fn respond(
         &self,
+        request: &dyn AnyReadRequest,
         state: Option<Arc<PublishedState>>,
         settings: Option<&Settings>,
     ) -> RequestOutcome {
-        if !self.request.expects_answer() {
+        if !request.expects_answer() {
             return RequestOutcome::Close(CloseReason::NoAnswerWanted);
         }
         let context = &self.shared.context;
         let state = state.unwrap_or_else(|| Arc::clone(&context.published.borrow()));
         let mut view = read_context(context, &state, &self.kafka_request);
         view.settings = settings.unwrap_or(view.settings);
-        let response = self.catch_panic(|| self.request.answer(&view));
+        let response = self.catch_panic(|| request.answer(&view));
         response.map_or(RequestOutcome::Close(CloseReason::Failed), RequestOutcome::Answer)
     }
 

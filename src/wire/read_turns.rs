@@ -2,6 +2,7 @@
 //!
 //! The workers that serve the connections also run Raft and the controller, and the runtime takes its ready tasks in
 //! order. So all work for a read needs a turn: decoding a long request, creating the response, and sending a long response.
+//! The long requests of other APIs are decoded in turns as well.
 //!
 //! Reads of the same order of magnitude wait in one line, so a small read never waits behind large ones. The lines of up
 //! to 1,000 items run on the workers, and each pauses after [`ROUND_ITEMS_MAX`] until the other tasks have run. The two
@@ -17,9 +18,12 @@ use futures::FutureExt;
 use tokio::sync::Mutex;
 use tokio::task::yield_now;
 
+use crate::api::{self, ApiHandler};
 use crate::controller::BoxedFuture;
+use crate::controller::forwarded_request_codec::CALL_KEY;
 use crate::controller::large_reads::{LargeReadQueue, SMALL_READ_ITEMS_MAX};
 use crate::environment::spawn;
+use crate::ids::header::PEER_KEY_MIN;
 
 /// The largest read of each line that runs on the workers. An item is a topic, a partition or another object, and takes
 /// at most about 0.4 µs.
@@ -42,8 +46,8 @@ pub(super) struct ReadLines {
     forwarded_reads: ReadTurns,
     medium_reads: LargeReadQueue,
     pub(super) large_reads: LargeReadQueue,
-    /// For decoding long requests.
-    pub(super) long_requests: Arc<ReadTurns>,
+    /// For checking and decoding long requests: reads, those of brokers, and all others.
+    long_requests: [Arc<ReadTurns>; 3],
     /// For sending the parts of long responses.
     pub(super) long_responses: Arc<ReadTurns>,
 }
@@ -69,8 +73,20 @@ impl ReadLines {
             forwarded_reads: ReadTurns::default(),
             medium_reads: LargeReadQueue::new("kafka-medium"),
             large_reads: LargeReadQueue::new("kafka-reads"),
-            long_requests: Arc::default(),
+            long_requests: Default::default(),
             long_responses: Arc::default(),
+        }
+    }
+
+    /// The line for a long request with this API key. Raft's requests never wait, writes do not wait for reads, and brokers
+    /// do not wait for clients.
+    pub(super) fn line_for_long_request(&self, key: i16) -> Option<&Arc<ReadTurns>> {
+        let [reads, from_brokers, others] = &self.long_requests;
+        match api::find(key) {
+            Some(api) if matches!(api.kind, ApiHandler::Read(_)) => Some(reads),
+            Some(api) if api.is_from_nodes() => Some(from_brokers),
+            None if (PEER_KEY_MIN..CALL_KEY).contains(&key) => None,
+            _ => Some(others),
         }
     }
 

@@ -3,9 +3,10 @@
 
 use bytes::BytesMut;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{EnvelopeRequest, MetadataRequest, TopicName};
+use kafka_protocol::messages::{DeleteTopicsRequest, EnvelopeRequest, MetadataRequest, TopicName};
 use kafka_protocol::protocol::Encodable;
 use yakt::ids::ApiKey;
+use yakt::metrics::CloseReason;
 use yakt::settings::Settings;
 
 use super::envelopes::ALICE;
@@ -102,4 +103,30 @@ async fn write_passes_long_requests_pipelined_reads_and_other_apis() {
         let count = reads_before(&start_server(9).await, api, &reads, &write).await;
         assert!(count < CLIENTS / 2, "{api:?}, {reads_per_client} for each client: {count}");
     }
+}
+
+#[tokio::test]
+async fn request_of_a_broker_passes_long_writes() {
+    let names = (0..200).map(|number| TopicName(format!("topic-with-a-long-name-{number}").into()));
+    let mut body = BytesMut::new();
+    DeleteTopicsRequest::default().with_topic_names(names.collect()).encode(&mut body, 5).unwrap();
+    let writes = request_frame(ApiKey::DeleteTopics as i16, 5, 1, &body);
+    let other_request = sample_frame(ApiKey::AllocateProducerIds);
+    let server = start_server(9).await;
+    let count = reads_before(&server, ApiKey::DeleteTopics, &writes, &other_request).await;
+    assert!(count < CLIENTS / 2, "{count}");
+}
+
+/// Such a request is decoded on a thread. Only the decoder finds a name that is not UTF-8.
+#[tokio::test]
+async fn very_long_read_is_answered_or_closes_its_connection() {
+    let server = start_server(9).await;
+    let mut frame = metadata_frame(Some(vec!["x".repeat(200); 2_000]));
+    let mut client = server.connect().await;
+    client.send_bytes(&frame).await;
+    assert_eq!(client.receive_correlation_id().await, Some(1));
+    *frame.iter_mut().rfind(|byte| **byte == b'x').unwrap() = 0xff;
+    client.send_bytes(&frame).await;
+    assert_eq!(client.receive_correlation_id().await, None);
+    server.wait_for_closed_connections(CloseReason::Malformed, 1).await;
 }
