@@ -38,13 +38,13 @@ query_parameters! {
     #[serde(default)]
     struct OriginFilter {
         /// Only changes of this principal; User:a* matches a prefix, and *a* a part in any case, here and below.
-        principal: Option<String> = Text,
+        principal: Option<NamePattern> = Text,
         /// Only changes of this client id.
-        client: Option<String> = Text,
+        client: Option<NamePattern> = Text,
         /// Only changes from this address.
-        host: Option<String> = Text,
+        host: Option<NamePattern> = Text,
         /// Only changes by this API, like DeleteTopics; HTTP; or yakt, for commands like yakt restore.
-        api: Option<String> = Text,
+        api: Option<NamePattern> = Text,
         /// people: only changes by users and their programs; cluster: only those by brokers and controllers. Another value is
         /// ignored, with a warning.
         by: Option<String> = Text,
@@ -57,17 +57,62 @@ query_parameters! {
     #[serde(default)]
     pub(crate) struct ActionFilter {
         /// Only these actions, separated by commas, like topic.delete or config.
-        action: Option<String> = Text,
+        action: Option<SelectedActions> = Text,
         /// Only changes of this topic.
-        topic: Option<String> = Text,
+        topic: Option<NamePattern> = Text,
         /// Only changes of the resource with this key.
-        key: Option<String> = Text,
+        key: Option<NamePattern> = Text,
         /// Only entries that contain this text.
-        q: Option<String> = Text,
+        q: Option<SearchText> = Text,
         /// true: include ISR changes and other routine changes of brokers.
         routine: Option<String> = Flag,
         /// Another name of routine.
         chatter: Option<String> = Flag,
+    }
+}
+
+// A filter is applied to each change of the log, so the following types read the text of a parameter only once.
+
+/// The actions that a list with commas selects.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(from = "String")]
+struct SelectedActions(Vec<&'static str>);
+
+impl From<String> for SelectedActions {
+    fn from(list: String) -> Self {
+        let is_selected =
+            |action: &&str| list.split(',').any(|selector| selects_action(selector.trim(), action));
+        Self(ACTIONS.into_iter().filter(is_selected).collect())
+    }
+}
+
+/// A text in lowercase.
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(from = "String")]
+struct SearchText(String);
+
+impl From<String> for SearchText {
+    fn from(text: String) -> Self {
+        Self(text.to_lowercase())
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(from = "String")]
+enum NamePattern {
+    Whole(String),
+    Prefix(String),
+    /// In lowercase.
+    Part(String),
+}
+
+impl From<String> for NamePattern {
+    fn from(pattern: String) -> Self {
+        let Some(prefix) = pattern.strip_suffix('*') else { return Self::Whole(pattern) };
+        match prefix.strip_prefix('*') {
+            Some(part) => Self::Part(part.to_lowercase()),
+            None => Self::Prefix(prefix.to_owned()),
+        }
     }
 }
 
@@ -106,7 +151,7 @@ impl ChangeFilter {
                 let sources = kafka
                     .map(ChangeSource::Kafka)
                     .chain([ChangeSource::Http, ChangeSource::Command]);
-                let pattern = Some(value.to_owned());
+                let pattern = Some(value.to_owned().into());
                 let is_known =
                     sources.filter_map(api_name).any(|name| matches_pattern(&pattern, &name));
                 (!is_known && !value.bytes().all(|byte| byte.is_ascii_digit())).then(|| {
@@ -170,8 +215,8 @@ impl ChangeFilter {
         }
         let Some(search_text) = self.what.search_text() else { return true };
         let origin_fields = [&entry.principal, &entry.client_id, &entry.host, &entry.api];
-        origin_fields.into_iter().flatten().any(|text| text.to_lowercase().contains(&search_text))
-            || entry.changes.iter().any(|change| contains_text(change, &search_text))
+        origin_fields.into_iter().flatten().any(|text| text.to_lowercase().contains(search_text))
+            || entry.changes.iter().any(|change| contains_text(change, search_text))
     }
 }
 
@@ -185,11 +230,11 @@ impl ActionFilter {
     /// Whether this change matches, including the search text.
     pub(crate) fn matches_change_and_text(&self, change: &ChangeDescription) -> bool {
         self.matches_change(ChangeAuthor::Other, change)
-            && self.search_text().is_none_or(|search_text| contains_text(change, &search_text))
+            && self.search_text().is_none_or(|search_text| contains_text(change, search_text))
     }
 
-    fn search_text(&self) -> Option<String> {
-        self.q.as_ref().map(|search_text| search_text.to_lowercase())
+    fn search_text(&self) -> Option<&str> {
+        self.q.as_ref().map(|SearchText(text)| text.as_str())
     }
 
     fn matches_change(&self, author: ChangeAuthor, change: &ChangeDescription) -> bool {
@@ -202,9 +247,7 @@ impl ActionFilter {
     /// Whether changes with this action may match.
     pub(crate) fn matches_action(&self, action: &str) -> bool {
         match &self.action {
-            Some(selector) => {
-                selector.split(',').any(|selector| selects_action(selector.trim(), action))
-            }
+            Some(SelectedActions(actions)) => actions.contains(&action),
             None => !is_routine(action) || self.shows_routine(),
         }
     }
@@ -238,17 +281,35 @@ fn contains_text(change: &ChangeDescription, search_text: &str) -> bool {
     [&change.text, &change.key].into_iter().any(|text| text.to_lowercase().contains(search_text))
 }
 
-fn matches_pattern(pattern: &Option<String>, name: &str) -> bool {
-    pattern.as_deref().is_none_or(|pattern| match pattern.strip_suffix('*') {
-        Some(prefix) => match prefix.strip_prefix('*') {
-            Some(part) => name.to_lowercase().contains(&part.to_lowercase()),
-            None => name.starts_with(prefix),
-        },
-        None => name == pattern,
+fn matches_pattern(pattern: &Option<NamePattern>, name: &str) -> bool {
+    pattern.as_ref().is_none_or(|pattern| match pattern {
+        NamePattern::Whole(whole_name) => name == whole_name,
+        NamePattern::Prefix(prefix) => name.starts_with(prefix),
+        NamePattern::Part(part) => name.to_lowercase().contains(part),
     })
 }
 
 /// The text with which all names begin that [`matches_pattern`] accepts.
-fn required_prefix(pattern: &Option<String>) -> &str {
-    pattern.as_deref().and_then(|pattern| pattern.split('*').next()).unwrap_or_default()
+fn required_prefix(pattern: &Option<NamePattern>) -> &str {
+    match pattern {
+        Some(NamePattern::Whole(text) | NamePattern::Prefix(text)) => text,
+        Some(NamePattern::Part(_)) | None => "",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_parameters_are_reduced_when_they_are_read() {
+        let filter = |query: &str| ChangeFilter::from_query(query).unwrap().what;
+        let repeated_actions = format!("action={}+topic.delete", "acl,unknown,".repeat(2_000));
+        let SelectedActions(actions) = filter(&repeated_actions).action.unwrap();
+        assert_eq!(actions, ["acl.add", "acl.remove", "topic.delete"]);
+        let ActionFilter { topic, key, q, .. } = filter("topic=*ORD*&key=Or*&q=ALICE");
+        assert_eq!(topic, Some(NamePattern::Part("ord".to_owned())));
+        assert_eq!(key, Some(NamePattern::Prefix("Or".to_owned())));
+        assert_eq!(q, Some(SearchText("alice".to_owned())));
+    }
 }
