@@ -28,6 +28,7 @@ mod connection_activity;
 mod connections;
 mod csv_format;
 mod deferred_response;
+mod held_responses;
 mod open_connections;
 mod paced_body;
 mod site_check;

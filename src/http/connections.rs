@@ -27,7 +27,7 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -173,6 +173,8 @@ async fn serve_connection(
     let turn_for_responses = Arc::clone(&next_request_turn);
     let unsent_bytes = Arc::new(UnsentBytes::default());
     let unsent_for_responses = Arc::clone(&unsent_bytes);
+    let close = Arc::new(Notify::new());
+    let close_for_responses = Arc::clone(&close);
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(Arc::clone(&connection_info));
         request.extensions_mut().insert(shutdown.clone());
@@ -181,6 +183,7 @@ async fn serve_connection(
         let request = request_activity.begin_request();
         let next_request_turn = Arc::clone(&turn_for_responses);
         let unsent_bytes = Arc::clone(&unsent_for_responses);
+        let close = Arc::clone(&close_for_responses);
         let (short_connection, shutdown) = (short_connection.clone(), shutdown.clone());
         response.map(move |Ok(mut response): Result<Response, Infallible>| {
             if let Some(queue) = response.extensions().get::<TurnQueue>() {
@@ -188,12 +191,16 @@ async fn serve_connection(
             }
             if shutdown.is_set() || short_connection.is_some_and(|connection| !connection.is_kept())
             {
-                let close = HeaderValue::from_static("close");
-                response.headers_mut().insert(header::CONNECTION, close);
+                response
+                    .headers_mut()
+                    .insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
+            let content_type = response.headers().get(header::CONTENT_TYPE);
+            let has_shared_pieces = content_type.is_some_and(|it| it == "text/event-stream");
             Ok::<_, Infallible>(response.map(|body| PacedBody {
                 body,
                 unsent_bytes,
+                close: (!has_shared_pieces).then_some(close),
                 _request: request,
             }))
         })
@@ -223,6 +230,10 @@ async fn serve_connection(
             connection.await
         }
         result = connection.as_mut() => result,
+        () = close.notified() => {
+            tracing::debug!(%peer, "an HTTP connection was closed, because unread responses take too much memory");
+            return;
+        }
         () = activity.wait_until_expired() => return,
     };
     if let Err(error) = result {

@@ -8,7 +8,7 @@ use futures::future::Either;
 
 use crate::http::HttpContext;
 use crate::http::extractors::{JsonObject, LenientFields, require_field};
-use crate::http::legacy::record_json::{self, KeyedRecordJson, RecordJson};
+use crate::http::legacy::record_json::{self, KeyedRecordJson};
 use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::query_warnings::QueryWarnings;
 use crate::http::response;
@@ -123,11 +123,11 @@ pub(crate) async fn changed_records_by_key(
         .nth(SHORT_SEARCH_MAX)
         .is_none();
     let search = move || (sorted_records(&image, start_position, small_kinds, is_selected), image);
-    let (records_by_key, image) = scheduler.run_search(is_short, search).await?;
+    let (sorted_entries, image) = scheduler.run_search(is_short, search).await?;
     let stamp = end_stamp(&image);
     let cache = scheduler.records_cache();
     let write = async move |body| {
-        write_records_by_key(&cache, &image, start_position, records_by_key, body).await
+        write_records_by_key(&cache, &image, start_position, sorted_entries, body).await
     };
     Ok(scheduler.throttle_response_body(response::stream_json(
         start_position.is_full_state,
@@ -160,13 +160,14 @@ fn large_object_kinds() -> ObjectKinds {
     ObjectKinds::TOPIC | ObjectKinds::PARTITION
 }
 
-/// The records that are few enough to look for repeated keys: those of the `small_kinds`, and deletions.
+/// The records that are few enough to look for repeated keys: those of the `small_kinds`, and deletions. They are encoded
+/// together, so that they count as one piece of the response while a client does not read them.
 fn sorted_records(
     image: &Image,
     start_position: Since,
     small_kinds: ObjectKinds,
     is_selected: fn(&str) -> bool,
-) -> BTreeMap<String, RecordJson> {
+) -> Vec<u8> {
     // Of an object that was deleted several times, the last deletion counts. One that exists again is left
     // out.
     let deletions = start_position
@@ -179,7 +180,15 @@ fn sorted_records(
     let replaced_blocks = image.producer_blocks_replaced_since(start_position.after_offset);
     let replaced_blocks = replaced_blocks.filter(|_| has_blocks).into_iter().flatten();
     let records = records.chain(replaced_blocks.map(record_json::replaced_block_record));
-    records.filter(|(key, _)| is_selected(key)).collect()
+    let records_by_key: BTreeMap<_, _> = records.filter(|(key, _)| is_selected(key)).collect();
+    let mut entries = Vec::new();
+    for record in records_by_key {
+        if !entries.is_empty() {
+            entries.push(b',');
+        }
+        write_entry(record, &mut entries);
+    }
+    entries
 }
 
 /// Writes the response: the sorted records, then the kinds with up to millions of objects as they are found.
@@ -187,13 +196,14 @@ async fn write_records_by_key(
     cache: &JsonCache,
     image: &Image,
     since: Since,
-    records_by_key: BTreeMap<String, RecordJson>,
+    sorted_entries: Vec<u8>,
     body: BodyStream,
 ) {
     let changes = image.changed_since(since.after_offset, large_object_kinds());
-    let entries = records_by_key.into_iter().map(Either::Left).chain(changes.map(Either::Right));
-    let write = |entry: Either<_, ObjectChange<'_>>, chunk: &mut Vec<u8>| match entry {
-        Either::Left(record) => write_entry(record, chunk),
+    let sorted_entries = (!sorted_entries.is_empty()).then_some(sorted_entries);
+    let entries = sorted_entries.into_iter().map(Either::Left).chain(changes.map(Either::Right));
+    let write = |entry: Either<Vec<u8>, ObjectChange<'_>>, chunk: &mut Vec<u8>| match entry {
+        Either::Left(entries) => chunk.extend(entries),
         Either::Right(change) => cache.write(image, &change, chunk, |chunk| {
             let record = record_json::change_records(image, &change).into_iter().next();
             write_entry(record.expect("a topic or a partition has one record"), chunk);
