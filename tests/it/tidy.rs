@@ -1,5 +1,6 @@
 //! Rules for the code itself: allowed imports, names, comments.
 
+mod cost_subjects;
 mod tiers;
 
 use std::collections::{BTreeMap, BTreeSet};
