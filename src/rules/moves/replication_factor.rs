@@ -40,6 +40,11 @@ pub(super) fn plan_factor_changes(
     let mut obstacles = Vec::new();
     let racks = permanent_brokers(ctx, model);
     model.rank_destinations(Measure::Replicas, 0);
+    let destination_count = model.destinations().count();
+    let reachable_factor = |model: &ClusterModel<'_>, partition| {
+        let replicas = model.replicas(partition).iter();
+        destination_count + replicas.filter(|it| !model.broker(**it).can_accept_replicas).count()
+    };
     for topic in 0..model.topics.len() as u32 {
         let view = model.topics[topic as usize].topic_view;
         let Some(change) = ctx.intent.requested_factor(view) else { continue };
@@ -54,6 +59,9 @@ pub(super) fn plan_factor_changes(
             let is_increase = count < change.factor;
             let replicas = if is_increase && count < min_isr {
                 Err(FactorObstacle::StopsWrites { count, min_isr })
+            } else if is_increase && change.factor > reachable_factor(model, partition) {
+                // Placing a replica on each broker first would take hours for a mistyped factor in a large cluster.
+                Err(FactorObstacle::TooFewBrokers)
             } else if is_increase {
                 add_replicas(model, &mut counts, &racks, partition, change)
             } else if change.factor < min_isr {
@@ -102,7 +110,7 @@ fn permanent_brokers(ctx: &MoveContext<'_>, model: &ClusterModel<'_>) -> BTreeMa
     racks
 }
 
-/// The replicas with the new ones behind them.
+/// The replicas with the new ones behind them. Enough brokers can take replicas.
 fn add_replicas(
     model: &ClusterModel<'_>,
     counts: &mut TopicSpread,
@@ -124,14 +132,7 @@ fn add_replicas(
         // A broker without a rack may be in any rack, so it comes last.
         let mut levels = (0..=replicas.len()).map(Some).chain([None]);
         let candidate = levels.find_map(|level| Some((level, find_destination(level)?)));
-        let Some((level, to)) = candidate else {
-            let is_any_free = model.destinations().any(|broker| is_free(&broker));
-            return Err(if is_any_free {
-                FactorObstacle::NoSpace
-            } else {
-                FactorObstacle::TooFewBrokers
-            });
-        };
+        let (level, to) = candidate.ok_or(FactorObstacle::NoSpace)?;
         let is_better = |(rack, brokers): (&usize, &Vec<u32>)| {
             in_rack(*rack) < level.unwrap_or(1) && brokers.iter().any(is_free)
         };
