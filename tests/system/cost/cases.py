@@ -12,7 +12,7 @@ from harness.node import YAKT
 
 from cost import kafka_codec, kafka_requests, subjects
 from cost import templates as t
-from cost.clusters import Cluster
+from cost.clusters import BROKERS, Cluster
 from cost.meter import Cost, Load
 from cost.subjects import Form
 
@@ -58,6 +58,7 @@ class Case:
     grown_list: str = ""
     limit: int = 0
     is_plain_form: bool = False
+    is_text: bool = False
 
 
 class Protocol:
@@ -77,8 +78,7 @@ class Protocol:
 
     def load(self, templates: list[Any], cluster: Cluster) -> Load:
         if self.form.preparation:
-            cluster.send_heartbeats()
-            cluster.http_json(self.form.preparation, b"", "POST")
+            cluster.post_until_accepted(self.form.preparation)
         requests = [self.encode(template, cluster) for template in templates]
         return Load(requests, self.is_http, self.form.logs_in, waits=self.form.waits)
 
@@ -184,12 +184,13 @@ def set_value(template: Any, path: t.Path, value: Any) -> Any:
 
 def text_cases(protocol: Protocol, template: Any, path: t.Path, leaf: Any, length_max: int) -> Iterator[Case]:
     for name, make_text in long_texts(leaf).items():
-        lengths = [length_max] if name.endswith("items") else [NAME_LENGTH, length_max]
+        lengths = [NAME_LENGTH, length_max] if name == "long" else [length_max]
         yield Case(
-            f"{t.path_text(path)} {name}",
+            f"{t.path_text(path).removeprefix('query.')} {name}",
             protocol,
             lambda length, make_text=make_text: set_value(template, path, make_text(length)),
             [Size(length, 100) for length in lengths],
+            is_text=True,
         )
 
 
@@ -278,7 +279,7 @@ def parameter_options(name: str, schema: dict[str, Any]) -> list[Any]:
     if schema.get("type") == "boolean":
         return [True]
     if schema.get("type") == "integer" and name not in subjects.HTTP_VALUES:
-        return [schema.get("maximum", 1_000)]
+        return [schema.get("maximum", t.Fact(lambda facts: BROKERS * facts.scale))]
     return [subjects.HTTP_VALUES.get(name, t.NAME), *([1] if "anyOf" in schema else [])]
 
 
@@ -295,8 +296,8 @@ def http_cases(route: str, form: Form, operation: dict[str, Any], cluster: Clust
 
     for path, schema in parameters.items():
         options = parameter_options(path[1], schema)
-        for index, value in enumerate(options):
-            yield fixed_case(f"{path[1]}={value if 'enum' in schema else index}", protocol, set_value(template, path, value))
+        for value in options:
+            yield fixed_case(f"{path[1]}={value if isinstance(value, (str, int)) else 'a value'}", protocol, set_value(template, path, value))
         is_text = schema.get("type") != "boolean" and "enum" not in schema and "maximum" not in schema
         if is_text and (path[1] not in SHARED_PARAMETERS or route == SHARED_PARAMETERS_ROUTE):
             yield from text_cases(protocol, template, path, template[path[0]][path[1]] or options[0], HTTP_HEAD_BYTES)

@@ -12,13 +12,16 @@ import socket
 import struct
 import subprocess
 import time
+import urllib.error
 from collections.abc import Iterable
+from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
 from harness import ports
 from harness.frames import Connection
 from harness.node import YAKT, Node, format_storage, random_cluster_id, write_properties
+from harness.progress import until
 
 from cost import subjects
 from cost import templates as t
@@ -121,15 +124,30 @@ class Cluster:
         self.node.ensure_stopped()
 
     def has_changed(self) -> bool:
-        return self.log_position()[1] != self.facts.end_offset
+        return not self.node.is_started() or self.log_position()[1] != self.facts.end_offset
 
     def log_position(self) -> tuple[int, int]:
-        values = dict(self.call("DescribeQuorum", subjects.METADATA_PARTITION, until="high_watermark"))
+        values = dict(self.call("DescribeQuorum", subjects.METADATA_PARTITION, last_field="high_watermark"))
         return values["leader_epoch"], values["high_watermark"]
 
     def http_json(self, path: str, body: object = None, method: str | None = None) -> Any:
         with self.node.open(path, body, method) as response:
             return json.load(response)
+
+    def post_until_accepted(self, path: str) -> None:
+        """On a busy host, a plan can exceed the time limit of its request."""
+
+        def is_accepted() -> bool:
+            self.send_heartbeats()
+            try:
+                self.http_json(path, b"", "POST")
+            except urllib.error.HTTPError as error:
+                if error.code != HTTPStatus.GATEWAY_TIMEOUT:
+                    raise
+                return False
+            return True
+
+        until(f"POST {path} is accepted", is_accepted, START_SECONDS)
 
     def encode(self, api: str, values: dict[str, Any]) -> bytes:
         schema = request_schema(api)
@@ -147,15 +165,15 @@ class Cluster:
                 responses += [connection.receive(struct.unpack(">i", connection.receive(4))[0]) for _ in group]
         return responses
 
-    def call(self, api: str, values: dict[str, Any], until: str = "") -> list[tuple[str, Any]]:
-        """The values of the response, up to the field `until`. The request must succeed."""
+    def call(self, api: str, values: dict[str, Any], last_field: str = "") -> list[tuple[str, Any]]:
+        """The values of the response, up to the field `last_field`. The request must succeed."""
         [response] = self.exchange([self.encode(api, values)])
         result = []
         for name, value in response_values(api, request_schema(api).version, response):
             if name == "error_code" and value != 0:
                 raise SystemExit(f"cannot build the cluster: {api} gets the error {value}: {response[:400]!r}")
             result.append((name, value))
-            if name == until:
+            if name == last_field:
                 break
         return result
 

@@ -170,7 +170,7 @@ class Measurement:
         self.probe = Probe(cluster)
         resources.enter_context(self.probe.socket)
         self.clients = [Client(self.open_connection(), request, load.is_http) for request in load.requests]
-        self.heartbeat_rounds = 0
+        self.heartbeat_rounds, self.has_background_work = 0, False
         self.unfinished: dict[int, Client] = {}
         self.command: subprocess.Popen[bytes] | None = None
         self.start_ms = self.command_ms = self.command_mb = 0.0
@@ -237,6 +237,7 @@ class Measurement:
             if is_waiting:
                 active_ms = self.cost.cpu_ms
             elif self.cost.cpu_ms > active_ms + BACKGROUND_MS_MAX and not self.probe.is_pending:
+                self.has_background_work = True
                 return
             if has_events or self.probe.is_pending or is_working(self.cluster.pid):
                 active_at = time.monotonic()
@@ -277,7 +278,8 @@ class Measurement:
 
 def measure(cluster: Cluster, load: Load) -> Cost:
     with ExitStack() as resources:
-        cost = Measurement(cluster, load, resources).run()
-    if cost.is_cut_short:
+        measurement = Measurement(cluster, load, resources)
+        cost = measurement.run()
+    if cost.is_cut_short or measurement.has_background_work:
         cluster.stop()
     return cost

@@ -136,15 +136,20 @@ class Search:
 
     def run_subject(self, subject: str, operations: dict[str, object]) -> None:
         passed: list[tuple[Trial, Cost]] = []
-        failed_lists = set()
+        failed_lists, is_write = set(), False
         for case in cases_of(subject, self.clusters[10], operations):
             for size in case.sizes:
+                if case.is_text and is_write:
+                    # The node is restarted after each change, which takes half a second in the largest cluster.
+                    size = dataclasses.replace(size, scale=10)
                 trial = Trial(subject, case, size, Size(max(size.elements // 10, 1), size.scale // 10))
                 cost = self.run_trial(trial)
                 if cost is None:
                     failed_lists.add(case.grown_list)
                     break
                 passed.append((trial, cost))
+                if case.is_plain_form:
+                    is_write = self.clusters[size.scale].has_changed()
         if subject in subjects.COMMANDS:
             return
 
@@ -181,13 +186,15 @@ class Search:
             self.run_trial(with_clients(count, "different requests"))
         if cost.response_bytes < SLOW_RESPONSE_BYTES_MIN:
             return
+        previous_mb = 0.0
         for count in SLOW_CLIENTS:
             self.clusters[10].prepare(needs_new_process=True)
             cost = self.run_trial(dataclasses.replace(with_clients(count, "not reading"), adapt=stop_reading))
             if cost is None or cost.cpu_ms > SLOW_CLIENTS_CPU_MS:
                 break
-            if cost.memory_mb / count * SLOW_CLIENTS[-1] < BOUNDS["memory"]:
+            if (cost.memory_mb - previous_mb) / count * SLOW_CLIENTS[-1] < BOUNDS["memory"]:
                 break
+            previous_mb = cost.memory_mb
 
 
 def stop_reading(load: Load, cluster: Cluster) -> None:
