@@ -331,3 +331,13 @@ fn factor_request_stops_internal_topic_auto_expansion() {
     assert_eq!((op.run_to_completion().state, op.move_configs()), (MoveState::Idle, vec![]));
     assert_eq!(UndersizedMark::of(&op.cluster.image, name), None);
 }
+
+/// Trying all brokers for each partition first takes minutes in this cluster.
+#[test]
+fn factor_beyond_the_brokers_is_refused_before_any_placement() {
+    let racks: Vec<_> = ["a", "b", "c"].into_iter().cycle().take(200).collect();
+    let mut op = Operation::with_racks(&racks, &[&[1][..]; 200]).request_factor(201);
+    op.run_round();
+    let [(_, text)] = op.scheduler.factor_obstacles() else { panic!("one topic has an obstacle") };
+    assert!(text.ends_with("200 brokers can take replicas. Add or start a broker"), "{text}");
+}
