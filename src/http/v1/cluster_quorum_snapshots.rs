@@ -32,8 +32,8 @@ use crate::locks::lock;
 use crate::observations::observer_report::ObserverReport;
 use crate::refusal;
 
-/// Bytes of a snapshot to read at a time.
-const CHUNK_BYTES: usize = 1 << 20;
+/// Bytes of a snapshot to read at a time. Each download holds that much while its client reads.
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// The quorum.
 #[derive(Serialize, ToSchema)]
