@@ -8,13 +8,12 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from harness.node import YAKT
-
 from cost import kafka_codec, kafka_requests, subjects
 from cost import templates as t
 from cost.clusters import BROKERS, Cluster
 from cost.meter import Cost, Load
 from cost.subjects import Form
+from harness.node import YAKT
 
 # The elements of a grown list: objects that exist as far as there are any, objects that do not, and always the same.
 FILLINGS = {"distinct": 0, "missing": t.FIRST_MISSING_INDEX, "repeated": None}
@@ -226,6 +225,13 @@ def kafka_cases(api: str, form: Form, cluster: Cluster) -> Iterator[Case]:
     for path in lists:
         for filling in FILLINGS:
             yield kafka_list_case("", protocol, template, path, filling, cluster)
+        # Elements that differ in one field all belong to the same object in the others.
+        series_paths = t.identifying_paths(dict(nodes)[path][0])
+        for series_path in series_paths if len(series_paths) > 1 else []:
+            changed = template
+            for other_path in set(series_paths) - {series_path}:
+                changed = t.replace(changed, (*path, 0, *other_path), lambda series: t.with_index(series, 0))
+            yield kafka_list_case(f"only {t.path_text(series_path)}, ", protocol, changed, path, "distinct", cluster)
 
     for path, node in nodes:
         field = kafka_requests.field_at(protocol.schema, path)
@@ -234,7 +240,9 @@ def kafka_cases(api: str, form: Form, cluster: Cluster) -> Iterator[Case]:
             # A text that stands once in the request can be read or repeated for each element of a list below it.
             for list_path in lists:
                 if isinstance(path[-1], str) and list_path[: len(path) - 1] == path[:-1]:
-                    case = kafka_list_case(f"{t.path_text(path)} long, ", protocol, template, list_path, "distinct", cluster)
+                    case = kafka_list_case(
+                        f"{t.path_text(path)} long, ", protocol, template, list_path, "distinct", cluster
+                    )
                     case.template = partial(with_text_and_list, template, path, list_path)
                     case.grown_list = f"{t.path_text(path)} and {case.grown_list}"
                     yield case
@@ -297,7 +305,11 @@ def http_cases(route: str, form: Form, operation: dict[str, Any], cluster: Clust
     for path, schema in parameters.items():
         options = parameter_options(path[1], schema)
         for value in options:
-            yield fixed_case(f"{path[1]}={value if isinstance(value, (str, int)) else 'a value'}", protocol, set_value(template, path, value))
+            yield fixed_case(
+                f"{path[1]}={value if isinstance(value, (str, int)) else 'a value'}",
+                protocol,
+                set_value(template, path, value),
+            )
         is_text = schema.get("type") != "boolean" and "enum" not in schema and "maximum" not in schema
         if is_text and (path[1] not in SHARED_PARAMETERS or route == SHARED_PARAMETERS_ROUTE):
             yield from text_cases(protocol, template, path, template[path[0]][path[1]] or options[0], HTTP_HEAD_BYTES)
@@ -329,7 +341,9 @@ def cases_of(subject: str, cluster: Cluster, operations: dict[str, Any]) -> Iter
         return
     for form in (subjects.APIS | subjects.ROUTES)[subject]:
         is_route = subject in subjects.ROUTES
-        cases = http_cases(subject, form, operations[subject], cluster) if is_route else kafka_cases(subject, form, cluster)
+        cases = (
+            http_cases(subject, form, operations[subject], cluster) if is_route else kafka_cases(subject, form, cluster)
+        )
         for case in cases:
             case.name = ", ".join(part for part in (form.name, case.name) if part)
             yield case

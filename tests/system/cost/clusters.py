@@ -18,17 +18,17 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
+from cost import subjects
+from cost import templates as t
+from cost.kafka_codec import encode_request, first_error, frame, in_envelope, response_values, without_envelope
+from cost.kafka_requests import build_template, request_schema
 from harness import ports
 from harness.frames import Connection
 from harness.node import YAKT, Node, format_storage, random_cluster_id, write_properties
 from harness.progress import until
 
-from cost import subjects
-from cost import templates as t
-from cost.kafka_codec import encode_request, first_error, frame, in_envelope, response_values, without_envelope
-from cost.kafka_requests import build_template, request_schema
-
-# For each unit of the scale. The topic with the index 0 has `Facts.wide_partitions`, and each other one partition.
+# For each unit of the scale. The topic with the index 0 has `Facts.wide_partitions` and half of the ACLs. Each other
+# topic has one partition.
 BROKERS, TOPICS, DELETED_TOPICS, OFFLINE_PARTITIONS, REASSIGNMENTS, TOKENS = 10, 250, 250, 10, 50, 100
 ACLS = QUOTAS = USERS = 990
 # No request that builds a cluster has more elements.
@@ -237,12 +237,17 @@ class Cluster:
         scale, everyone = self.facts.scale, subjects.ACL | {"principal": "User:*", "operation": ALL}
         self.call("CreateAcls", everyone | {"resource_name": "*"})
         self.call("CreateAcls", everyone | {"resource_name": "denied", "permission_type": DENY})
-        self.call_for_each("CreateAcls", subjects.ACL, "creations", range(ACLS * scale))
+        self.call_for_each("CreateAcls", subjects.ACL, "creations", range(1, ACLS * scale // 2))
+        of_first_topic = subjects.ACL | {"resource_name": t.with_index(t.TOPIC, 0)}
+        self.call_for_each("CreateAcls", of_first_topic, "creations", range(ACLS * scale // 2))
         self.call_for_each("AlterClientQuotas", subjects.QUOTA, "entries", range(QUOTAS * scale))
         credential = subjects.CREDENTIAL | {"deletions": []}
         self.call_for_each("AlterUserScramCredentials", credential, "upsertions", range(USERS * scale))
         owners = (t.USER.value(self.facts, index) for index in range(TOKENS * scale))
-        tokens = ({"owner_principal_type": "User", "owner_principal_name": owner, "principal_name": "admin"} for owner in owners)
+        tokens = (
+            {"owner_principal_type": "User", "owner_principal_name": owner, "principal_name": "admin"}
+            for owner in owners
+        )
         self.facts.token_hmacs = self.call_each("CreateDelegationToken", tokens, "hmac")
 
     def create_topics(self, names: t.Series, count: int, replicas: list[Any]) -> list[Any]:
@@ -270,7 +275,9 @@ class Cluster:
         scale = self.facts.scale
         last_topics = range((TOPICS - REASSIGNMENTS) * scale, TOPICS * scale)
         self.call_for_each("AlterPartitionReassignments", {"replicas": [1, 2, 4]}, "topics", last_topics)
-        assignments = t.Grown({"partition_index": t.NUMBER, "broker_ids": [BROKERS * scale]}, OFFLINE_PARTITIONS * scale, 0)
+        assignments = t.Grown(
+            {"partition_index": t.NUMBER, "broker_ids": [BROKERS * scale]}, OFFLINE_PARTITIONS * scale, 0
+        )
         topic = {"name": "offline", "num_partitions": -1, "replication_factor": -1, "configs": []}
         self.call("CreateTopics", topic | {"assignments": assignments})
         self.call("BrokerHeartbeat", self.heartbeat(BROKERS * scale - 1, want_fence=True))
@@ -280,4 +287,6 @@ class Cluster:
         self.create_topics(names, count, [1, 2, 3])
         command = [YAKT, "backup", f"127.0.0.1:{self.kafka_port}", "--output", self.backup]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
-        self.call_for_each("DeleteTopics", subjects.APIS["DeleteTopics"][0].values | {"name": names}, "topics", range(count))
+        self.call_for_each(
+            "DeleteTopics", subjects.APIS["DeleteTopics"][0].values | {"name": names}, "topics", range(count)
+        )

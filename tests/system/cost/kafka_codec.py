@@ -10,9 +10,8 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from harness.frames import Reader, varint
-
 from cost.templates import DISTINCT_ELEMENTS_MAX, Facts, Grown, Series, identifying_paths, replace, resolve
+from harness.frames import Reader, varint
 
 SCHEMAS = Path("target/compat/schemas/message")
 FORMATS = {"bool": "?", "int8": "b", "int16": "h", "uint16": "H", "int32": "i", "int64": "q", "float64": "d"}

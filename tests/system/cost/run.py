@@ -4,6 +4,7 @@ import argparse
 import configparser
 import dataclasses
 import fnmatch
+import re
 import resource
 import signal
 import sys
@@ -21,7 +22,8 @@ from cost.meter import Cost, Load, measure
 
 # The bounds: the stall in milliseconds, the growth of CPU time or memory for ten times the size, and memory in MB.
 BOUNDS = {"stall": 100, "growth": 15, "memory": 512}
-# So much of a cost is not counted as growth, because caches and the allocator make smaller costs uneven.
+# So much of a cost is not counted as growth, because caches and the allocator make smaller costs uneven. The work of a
+# node in the background grows with its cluster, so one client in a smaller cluster gets a smaller share of the CPU time.
 CPU_ALLOWANCE_MS, MEMORY_ALLOWANCE_MB = 200, 100
 # A cost beyond a bound is measured up to so many times in a new process, and the lowest result counts.
 MEASUREMENTS_MAX = 3
@@ -84,17 +86,18 @@ class Search:
         bounds = [(BOUNDS[kind], "")]
         for name in self.exceptions.sections():
             exception = self.exceptions[name]
-            patterns = exception["cases"].strip().splitlines()
-            if kind in exception and any(fnmatch.fnmatchcase(trial.title(), it) for it in patterns):
+            is_named = matches(trial.subject, re.split(r",\s+", exception["subjects"]))
+            if kind in exception and is_named and matches(trial.title(), exception["cases"].splitlines()):
                 bounds.append((exception.getfloat(kind), name))
         return max(bounds)
 
     def evaluate(self, trial: Trial, needs_new_process: bool) -> tuple[Cost, dict[str, float]]:
         cost = self.measure(trial, trial.size, needs_new_process)
         growth = 0.0
-        if cost.cpu_ms > CPU_ALLOWANCE_MS or (needs_new_process and cost.memory_mb > MEMORY_ALLOWANCE_MB):
+        allowance_ms = CPU_ALLOWANCE_MS * (trial.size.scale / 100 if trial.size.clients == 1 else 1)
+        if cost.cpu_ms > allowance_ms or (needs_new_process and cost.memory_mb > MEMORY_ALLOWANCE_MB):
             tenth = self.measure(trial, trial.tenth, needs_new_process)
-            growth = (cost.cpu_ms - CPU_ALLOWANCE_MS) / max(tenth.cpu_ms, 1)
+            growth = (cost.cpu_ms - allowance_ms) / max(tenth.cpu_ms, 1)
             if needs_new_process or isinstance(trial.case.protocol, Command):
                 growth = max(growth, (cost.memory_mb - MEMORY_ALLOWANCE_MB) / max(tenth.memory_mb, 1))
             # A response that is more than ten times as long may cost more accordingly.
@@ -119,7 +122,9 @@ class Search:
         self.results.write(row + "\n")
         if self.is_verbose:
             print(row, flush=True)
-        faults = [f"{kind} {results[kind]:.0f} > {bound:.0f}" for kind, (bound, _) in bounds.items() if results[kind] > bound]
+        faults = [
+            f"{kind} {results[kind]:.0f} > {bound:.0f}" for kind, (bound, _) in bounds.items() if results[kind] > bound
+        ]
         for kind, (_, exception) in bounds.items():
             if exception and results[kind] > BOUNDS[kind]:
                 self.excepted[exception, kind] = max(self.excepted.get((exception, kind), 0), results[kind])
@@ -175,7 +180,9 @@ class Search:
         elements = single.size.elements
 
         def with_clients(count: int, behaviour: str) -> Trial:
-            return Trial(single.subject, single.case, Size(elements, 10, count), Size(elements, 10, count // 10), behaviour)
+            return Trial(
+                single.subject, single.case, Size(elements, 10, count), Size(elements, 10, count // 10), behaviour
+            )
 
         cost = self.measure(single, Size(elements, 10), needs_new_process=False)
         count = int(min(max(CLIENTS_CPU_MS / max(cost.cpu_ms, 1), CLIENTS_MIN), CLIENTS_MAX)) // 10 * 10
@@ -195,6 +202,10 @@ class Search:
             if (cost.memory_mb - previous_mb) / count * SLOW_CLIENTS[-1] < BOUNDS["memory"]:
                 break
             previous_mb = cost.memory_mb
+
+
+def matches(text: str, patterns: list[str]) -> bool:
+    return any(fnmatch.fnmatchcase(text, pattern) for pattern in patterns)
 
 
 def stop_reading(load: Load, cluster: Cluster) -> None:
@@ -227,14 +238,16 @@ def main() -> int:
         if unknown := [pattern for pattern in options.patterns if not fnmatch.filter(names, pattern)]:
             raise SystemExit(f"no API, route or command is named {', '.join(unknown)}")
         for name in names:
-            if any(fnmatch.fnmatchcase(name, pattern) for pattern in options.patterns or ["*"]):
+            if matches(name, options.patterns or ["*"]):
                 search.run_subject(name, operations)
     finally:
         for cluster in search.clusters.values():
             cluster.stop()
     for (exception, kind), result in sorted(search.excepted.items()):
         print(f"exception: {exception}: {kind} {result:.0f} of {search.exceptions[exception][kind]}")
-    print(f"cost: {search.trial_count} cases, {len(search.findings)} findings; all results are in {search.results.name}")
+    print(
+        f"cost: {search.trial_count} cases, {len(search.findings)} findings; all results are in {search.results.name}"
+    )
     return 1 if search.findings else 0
 
 

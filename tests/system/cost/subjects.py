@@ -9,9 +9,8 @@ import uuid
 from dataclasses import dataclass, field
 from typing import Any
 
-from harness.frames import CAUGHT_UP, FEATURES
-
 from cost import templates as t
+from harness.frames import CAUGHT_UP, FEATURES
 
 
 @dataclass
@@ -70,8 +69,11 @@ TOPIC_CONFIG = {
 OTHER_CONFIGS = [
     Form({"resource_type": BROKER_RESOURCE, "resource_name": t.Series(lambda _, i: f"{i + 1:07}")}, name="of a broker"),
     Form({"resource_type": CLIENT_METRICS_RESOURCE, "configs.name": "metrics"}, name="of client metrics"),
-    Form({"resource_type": GROUP_RESOURCE, "configs.name": "share.isolation.level", "value": "read_committed"}, name="of a group"),
-]  # fmt: skip
+    Form(
+        {"resource_type": GROUP_RESOURCE, "configs.name": "share.isolation.level", "value": "read_committed"},
+        name="of a group",
+    ),
+]
 QUOTA = {"entity_type": "user", "entity_name": t.USER, "match": t.USER, "key": "producer_byte_rate"}
 CREDENTIAL = {"name": t.USER, "mechanism": 1, "iterations": 4096, "salted_password": bytes(32)}
 REGISTRATION = {
@@ -97,7 +99,12 @@ APIS = {
         Form(METADATA_PARTITION),
         Form(
             METADATA_PARTITION
-            | {"fetch_offset": t.END_OFFSET, "last_fetched_epoch": t.LEADER_EPOCH, "max_wait_ms": 60_000, "min_bytes": 1},
+            | {
+                "fetch_offset": t.END_OFFSET,
+                "last_fetched_epoch": t.LEADER_EPOCH,
+                "max_wait_ms": 60_000,
+                "min_bytes": 1,
+            },
             name="at the end",
             waits=True,
         ),
@@ -230,13 +237,24 @@ ROUTES = {
     "POST /create_partition": [
         Form(
             PARTITION
-            | {"partitionId": t.Fact(lambda facts: facts.wide_partitions), "replicas": REPLICAS, "ISR": REPLICAS, "leader": 1}
+            | {
+                "partitionId": t.Fact(lambda facts: facts.wide_partitions),
+                "replicas": REPLICAS,
+                "ISR": REPLICAS,
+                "leader": 1,
+            }
         )
     ],
     "POST /add_replica": [Form(PARTITION | {"addingReplicas": [t.Series(lambda _, index: index + 4)]})],
     "POST /remove_replica": [Form(PARTITION | {"removingReplicas": [t.BROKER]})],
     "POST /alter_partition": [
-        Form({"topicUUID": t.Fact(lambda facts: facts.http_topic_id), "partitionEpoch": 0, "ISR": [t.Series(lambda _, index: HTTP_BROKER + index)]})
+        Form(
+            {
+                "topicUUID": t.Fact(lambda facts: facts.http_topic_id),
+                "partitionEpoch": 0,
+                "ISR": [t.Series(lambda _, index: HTTP_BROKER + index)],
+            }
+        )
     ],
     "POST /record_producer": RECORD_PRODUCER,
     "POST /register_producer": RECORD_PRODUCER,
@@ -293,7 +311,7 @@ ROUTES = {
     "GET /readyz": READ_ONLY,
     "GET /metrics": READ_ONLY,
     "GET /openapi.json": READ_ONLY,
-}  # fmt: skip
+}
 
 # The commands that read the whole state, each with its exit status. Without --yes a command only prints its plan.
 # {backup} was made before the topics were deleted.
