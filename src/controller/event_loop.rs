@@ -354,7 +354,6 @@ impl ControllerLoop {
             self.correct_log_time(now);
         }
         let effects = self.controller.step(event, now);
-        *lock(&self.election_state) = self.controller.leader_soft_state().map(ElectionState::of);
         self.carry_out(effects, completed_proposal, now);
     }
 
@@ -364,6 +363,7 @@ impl ControllerLoop {
         completed_proposal: Option<(u64, ProposalOutcome)>,
         now: StepTime,
     ) {
+        *lock(&self.election_state) = self.controller.leader_soft_state().map(ElectionState::of);
         self.loop_metrics.record_step(now.ticks, &effects);
         let StepEffects {
             proposals,

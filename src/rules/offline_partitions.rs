@@ -157,12 +157,16 @@ impl Candidates<'_> {
     /// stay as they are. Then only a log that contains all others can lead.
     fn elect_without_kafkas_choice(&self) -> ElectionOutcome {
         let awaited = self.awaited_without_kafkas_choice();
+        if !awaited.is_empty() {
+            return ElectionOutcome::UnlimitedWait(awaited);
+        }
         let contains_all = |it: &&Candidate<'_>| {
             self.iter().all(|other| it.contains(other) && self.has_acceptable_start(it, other))
         };
-        match best_log(self.iter().filter(contains_all)).filter(|_| awaited.is_empty()) {
+        match best_log(self.iter().filter(contains_all)) {
             Some(best) => ElectionOutcome::Leader(best.broker),
-            None => ElectionOutcome::UnlimitedWait(awaited),
+            // All have answered, and no log contains the others. An operator must choose.
+            None => ElectionOutcome::UnlimitedWait(Vec::new()),
         }
     }
 

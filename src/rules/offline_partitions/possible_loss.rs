@@ -44,7 +44,7 @@ impl PossibleLoss {
         if !self.other_logs.is_empty() {
             let brokers = nodes_text("broker", &self.other_logs);
             sentences.push(match self.records {
-                0 => format!("The log of {brokers} has other records than that of broker {leader}, which are deleted"),
+                0 => format!("The log of {brokers} may have other records than that of broker {leader}. They are deleted"),
                 count => format!("The log of {brokers} is {count} offsets longer. What broker {leader} lacks is deleted"),
             });
         }

@@ -484,7 +484,7 @@ fn unclean_election_keeps_records_that_an_earlier_one_has_dropped() {
         outage.start(2, Log(0, &[(0, 50), (4, 60)]));
         let plan = outage.elect(None, false);
         assert_eq!(plan.leader, Some(1));
-        assert!(plan.text.starts_with("The log of broker 2 has other records"), "{plan:?}");
+        assert!(plan.text.starts_with("The log of broker 2 may have other records"), "{plan:?}");
     });
 }
 
