@@ -22,8 +22,8 @@ use crate::records::current::MetadataRecord;
 use crate::rules::stored_features::is_relocation;
 
 pub use crate::released::record_functions::{describe_changes, describe_records};
+pub use crate::text_phrases::count_text as many;
 use change_group::ChangeGroup;
-pub use change_group::many;
 pub use previous_state::PreviousState;
 use resource_name_format::config_key;
 pub use resource_names::ResourceNames;

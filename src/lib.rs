@@ -63,6 +63,7 @@ mod build_info;
 pub mod ids;
 pub mod text_normalization;
 pub mod text_escaping;
+mod text_phrases;
 mod environment;
 pub mod time_and_random;
 pub mod features;

@@ -13,9 +13,9 @@ use super::{block_on, print_line};
 use crate::admin::backup::backup_directory::{Backup, BackupDirectory};
 use crate::admin::backup::fetch_cluster_state::ClusterState;
 use crate::client::kafka_client::BootstrapControllers;
-use crate::describe::many;
 use crate::ids::Millis;
 use crate::input_grammar::parse_duration_ms;
+use crate::text_phrases::count_text;
 use crate::time_and_random::{Clock, SystemClock};
 
 /// The lowest priority, so that brokers and controllers on the same machine come first.
@@ -93,8 +93,8 @@ async fn take_backup(
         backup.directory.display(),
         backup.cluster_id,
         backup.end.end_offset,
-        many(counts.topics, "topic"),
-        many(counts.partitions, "partition")
+        count_text(counts.topics, "topic"),
+        count_text(counts.partitions, "partition")
     ))?;
     if let Some(count) = args.keep {
         let deleted_ms = Millis::try_from(args.keep_deleted.as_millis()).unwrap_or(Millis::MAX);

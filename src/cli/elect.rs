@@ -13,13 +13,12 @@ use super::maintenance::print_outcome;
 use super::stdout_lines::escape_strings;
 use super::text_table::format_table;
 use crate::admin::send_to_leader::send_operation;
-use crate::describe::many;
 use crate::ids::BrokerId;
-use crate::rules::maintenance::stop_check::nodes_text;
 use crate::rules::offline_partitions::election_plan::{
     CHANGED_DIRECTORY_TEXT, ElectReport, ElectRequest, ElectionCandidate, PartitionElection,
 };
 use crate::rules::offline_partitions::pending_election::WaitKind;
+use crate::text_phrases::{count_text, nodes_text};
 use crate::time_and_random::utc;
 
 /// Most partitions that are listed without `--all`.
@@ -86,7 +85,7 @@ fn format_report(report: &ElectReport, lists_all: bool) -> String {
         blocks.push(format!("{CHANGED_DIRECTORY_TEXT} {NAMING_TEXT}"));
     }
     let verb = if is_elected { "got" } else { "would get" };
-    let offline_text = many(offline_count, "offline partition");
+    let offline_text = count_text(offline_count, "offline partition");
     let mut summary = format!("{leader_count} of {offline_text} {verb} a leader.");
     if at_risk_count > 0 {
         summary += &format!(" Acknowledged records can be lost in {at_risk_count} of them.");

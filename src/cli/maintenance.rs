@@ -15,13 +15,11 @@ use super::{block_on, print_line, print_to_stderr};
 use crate::admin::send_to_leader::send_operation;
 use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest};
 use crate::controller::maintenance_command::{CanStop, Demote, MaintenanceOrder};
-use crate::describe::many;
 use crate::ids::BrokerId;
 use crate::rules::maintenance::demotion_report::{BrokerDemotion, DemotionReport};
 use crate::rules::maintenance::demotions::DemotionState;
-use crate::rules::maintenance::stop_check::{
-    AffectedPartition, StopEffect, StopReport, nodes_text,
-};
+use crate::rules::maintenance::stop_check::{AffectedPartition, StopEffect, StopReport};
+use crate::text_phrases::{count_text, nodes_text};
 use crate::time_and_random::RandomSource;
 
 /// Exit status for a no, and for a wait that has reached its limit; 1 means that no controller answered.
@@ -241,8 +239,8 @@ fn format_broker(broker: &BrokerDemotion, is_dry_run: bool) -> String {
         waiting_count,
         waiting: waiting_partitions,
     } = broker;
-    let led_partitions = many(*leaders, "partition");
-    let moving_text = many(*moving_count, "leader");
+    let led_partitions = count_text(*leaders, "partition");
+    let moving_text = count_text(*moving_count, "leader");
     let (mut text, cause) = match state {
         DemotionState::None => {
             (format!("Broker {id} is not demoted, and leads {led_partitions}."), "")
@@ -258,14 +256,14 @@ fn format_broker(broker: &BrokerDemotion, is_dry_run: bool) -> String {
             (summary, "It remains the leader where no other replica is in sync")
         }
         DemotionState::Returning => {
-            let returning_text = many(moving_count + waiting_count, "leader");
+            let returning_text = count_text(moving_count + waiting_count, "leader");
             let summary =
                 format!("Broker {id} is not demoted; {returning_text} will return to it.");
             (summary, "It is not in sync yet")
         }
     };
     if *waiting_count > 0 {
-        text += &format!("\n  {cause}: {}", many(*waiting_count, "partition"));
+        text += &format!("\n  {cause}: {}", count_text(*waiting_count, "partition"));
         let ellipsis = if waiting_partitions.len() < *waiting_count { ", …" } else { "" };
         if !waiting_partitions.is_empty() {
             text += &format!(" ({}{ellipsis})", waiting_partitions.join(", "));

@@ -18,11 +18,11 @@ use crate::admin::inspect::observe::{
 };
 use crate::client::kafka_client::BootstrapControllers;
 use crate::client::read_kubernetes_secrets;
-use crate::describe::many;
 use crate::node::observer::start_observer_http;
 use crate::node::{StartedNode, state_log};
 use crate::settings::Settings;
 use crate::settings::suggestions::KafkaKeys;
+use crate::text_phrases::count_text;
 
 /// With an authorizer, the ACLs of the cluster apply to HTTP callers from other machines.
 const DEFAULTS: [&str; 2] = [
@@ -124,9 +124,9 @@ async fn observe(
     print_or_warn(&format!(
         "{}Ready: {}, {}, {}.",
         format_observer_report(&publisher.report()),
-        many(follower.image().brokers().len(), "broker"),
-        many(counts.topics, "topic"),
-        many(counts.partitions, "partition")
+        count_text(follower.image().brokers().len(), "broker"),
+        count_text(counts.topics, "topic"),
+        count_text(counts.partitions, "partition")
     ));
     let error = follower.follow().await;
     tracing::error!(

@@ -10,11 +10,11 @@ use super::stdout_lines::{MultilineError, escape_strings};
 use super::{block_on, print_line, print_to_stderr};
 use crate::admin::maintenance;
 use crate::api::yakt_only::{PolicyAction, PolicyRequest};
-use crate::describe::many;
 use crate::files::read_bounded;
 use crate::rules::policy::report::{LISTED_MAX, PolicyListing, PolicyReport, ProtectedTopic};
 use crate::rules::policy::{PolicyMode, file};
 use crate::text_normalization::trim;
+use crate::text_phrases::count_text;
 
 /// Most violations and topics that are listed without `--all`.
 const SHOWN_MAX: usize = 20;
@@ -178,8 +178,8 @@ fn format_unprotected(topics: &[String], report: &PolicyReport, is_dry_run: bool
 fn format_rules(report: &PolicyReport, with_fields: bool) -> String {
     let mut lines = Vec::new();
     for rule in &report.rules {
-        let topics = many(rule.topic_count, "topic");
-        let violations = many(rule.violation_count, "violation");
+        let topics = count_text(rule.topic_count, "topic");
+        let violations = count_text(rule.violation_count, "violation");
         lines.push(format!("Rule {} ({}): {topics}, {violations}", rule.name, rule.mode.name()));
         let fields = rule.fields.iter().filter(|_| with_fields);
         lines.extend(fields.map(|(field, value)| format!("  {field}={value}")));

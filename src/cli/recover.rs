@@ -8,10 +8,10 @@ use clap::Args;
 use super::{NodeFile, block_on, load_settings, print_line};
 use crate::admin::log_files::{LogCopy, MissingTopic};
 use crate::admin::recovery::{self, RecoveryPlan};
-use crate::describe::many;
 use crate::format::meta_properties::date;
 use crate::ids::{BrokerId, base64};
 use crate::text_escaping::quote_shell_argument;
+use crate::text_phrases::{count_text, nodes_text};
 
 #[derive(Debug, Args)]
 pub(super) struct RecoverArgs {
@@ -80,7 +80,7 @@ fn format_plan(plan: &RecoveryPlan) -> String {
         lines.push(format!(
             "No copy of {} was given. Theirs may be newer: name their log directories with --from. With an older \
              copy, replicas that had fallen behind may become leaders, and records would be lost.",
-            format_ids("broker", plan.unseen_brokers.iter().copied())
+            nodes_text("broker", &Vec::from_iter(plan.unseen_brokers.clone()))
         ));
     }
     for (index, missing_topics) in &plan.lacks {
@@ -96,9 +96,9 @@ fn format_plan(plan: &RecoveryPlan) -> String {
     let counts = best_copy.image().counts();
     lines.push(format!(
         "This node would be the only controller, with {}, {} and {}, and start after epoch {}.",
-        many(counts.topics, "topic"),
-        many(counts.partitions, "partition"),
-        many(best_copy.image().brokers().len(), "broker"),
+        count_text(counts.topics, "topic"),
+        count_text(counts.partitions, "partition"),
+        count_text(best_copy.image().brokers().len(), "broker"),
         plan.epoch
     ));
     lines.join("\n")
@@ -177,15 +177,8 @@ fn format_missing_records(plan: &RecoveryPlan) -> String {
         plan.voters.iter().map(|voter| voter.id).filter(|id| !voter_ids.contains(id));
     format!(
         "No copy of {} was found. Records that they had acknowledged may be missing.",
-        format_ids("controller", missing_voters)
+        nodes_text("controller", &Vec::from_iter(missing_voters))
     )
-}
-
-/// `brokers 1, 2`
-fn format_ids(noun: &str, ids: impl Iterator<Item = BrokerId>) -> String {
-    let ids: Vec<_> = ids.map(|id| id.0.to_string()).collect();
-    let plural = if ids.len() == 1 { "" } else { "s" };
-    format!("{noun}{plural} {}", ids.join(", "))
 }
 
 fn format_confirmation_hint(args: &RecoverArgs, code: &str) -> String {
@@ -212,7 +205,7 @@ fn format_recovery_result(plan: &RecoveryPlan) -> String {
     } else {
         format!(
             " Never start {} on the old directories again: they can join with empty ones, formatted with -t {cluster} --no-initial-controllers.",
-            format_ids("controller", others.into_iter())
+            nodes_text("controller", &Vec::from_iter(others))
         )
     };
     let left_out = format_left_out_offsets(plan)

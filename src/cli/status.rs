@@ -22,17 +22,15 @@ use crate::admin::inspect::{
 };
 use crate::client::cluster_address::ClusterAddress;
 use crate::client::kafka_client::BootstrapControllers;
-use crate::describe::many;
 use crate::ids::{BrokerId, listed};
 use crate::observations::observer_report::ObserverReport;
 use crate::rules::health::{HealthNote, ProblemKind, next_steps};
 use crate::settings::Settings;
 use crate::text_escaping::escape_line;
+use crate::text_phrases::{count_text, first_ids};
 
 /// Exit status if there are problems; 1 means that no controller answered.
 const EXIT_UNHEALTHY: u8 = 2;
-/// Maximum number of brokers to name.
-const NAMED_MAX: usize = 10;
 
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
@@ -192,7 +190,7 @@ fn format_status(
         health,
         ..
     } = status;
-    let topics = many(*topics, "topic");
+    let topics = count_text(*topics, "topic");
     if observer.is_some_and(|report| report.confirmed_at.is_none()) && status.brokers.is_empty() {
         text += "Brokers     unknown: only a leader sends the metadata log\n";
     } else {
@@ -256,9 +254,9 @@ fn format_versions(quorum: &QuorumStatus, details: &StatusDetails) -> String {
         let version = details.versions.get(&voter.id.0).map_or("unknown", String::as_str);
         voters_by_version.entry(version).or_default().push(voter.id);
     }
-    let groups = voters_by_version
-        .iter()
-        .map(|(version, ids)| format!("{} on {}", escape_line(version), format_ids(ids)));
+    let groups = voters_by_version.iter().map(|(version, ids)| {
+        format!("{} on {}", escape_line(version), first_ids(ids.iter().copied()))
+    });
     format!("Version     {}\n", groups.collect::<Vec<_>>().join("; "))
 }
 
@@ -291,7 +289,7 @@ fn format_quorum(quorum: &QuorumStatus) -> String {
         return format!(
             "Quorum      node {} leads in epoch {epoch}; ask it for the state of the voters: {}\n",
             leader.0,
-            format_ids(&voters)
+            first_ids(voters.iter().copied())
         );
     }
     let in_sync = voters.iter().filter(|voter| voter.id == *leader || !voter.is_behind()).count();
@@ -328,17 +326,9 @@ fn format_brokers(ClusterStatus { brokers, health, .. }: &ClusterStatus) -> Stri
         text += &format!("; {unconfirmed_count} unconfirmed");
     }
     if !fenced_ids.is_empty() {
-        text += &format!("; fenced: {}", format_ids(&fenced_ids));
+        text += &format!("; fenced: {}", first_ids(fenced_ids.iter().copied()));
     }
     text + "\n"
-}
-
-fn format_ids(list: &[BrokerId]) -> String {
-    let names = listed(list.iter().copied().take(NAMED_MAX));
-    let omitted_count = list.len().saturating_sub(NAMED_MAX);
-    let omitted_suffix =
-        if omitted_count > 0 { format!(" and {omitted_count} more") } else { String::new() };
-    names + &omitted_suffix
 }
 
 #[cfg(test)]

@@ -9,10 +9,10 @@ use super::list_entries::parse_name_entry;
 use super::{block_on, print_line};
 use crate::admin::recovery::{FoundStray, StrayOptions, StrayReplicas, StrayState};
 use crate::admin::replica_dirs::replica_dir_on_disk::end_offset;
-use crate::describe::many;
 use crate::format::meta_properties::date;
 use crate::ids::{base64, listed};
 use crate::text_escaping::quote_shell_argument;
+use crate::text_phrases::count_text;
 
 #[derive(Debug, Args)]
 pub(super) struct StraysArgs {
@@ -151,7 +151,7 @@ fn format_restore_result(strays: &StrayReplicas) -> String {
     if kept_count > 0 {
         lines.push(format!(
             "Not restored: {}. The directories end in -stray, and stay until you remove them.",
-            many(kept_count, "replica")
+            count_text(kept_count, "replica")
         ));
     }
     lines.extend(strays.next_steps.iter().cloned());

@@ -19,12 +19,12 @@ use crate::admin::voters::{
     request_to_add,
 };
 use crate::client::kafka_client::{BootstrapControllers, read_properties};
-use crate::describe::many;
 use crate::ids::{BrokerId, ReplicaState, listed};
 use crate::refusal::Refusal;
 use crate::rules::health::is_unresponsive;
 use crate::settings::listeners::join;
 use crate::text_escaping::escape_line;
+use crate::text_phrases::count_text;
 
 /// How long a change is repeated while a new voter starts or catches up, or a leader is elected.
 const CHANGE_TIME_MAX: Duration = Duration::from_secs(60);
@@ -245,7 +245,7 @@ fn other_voters(quorum: &ActiveQuorum, id: BrokerId) -> Vec<BrokerId> {
 fn format_voters(quorum: &ActiveQuorum, mut ids: Vec<BrokerId>) -> String {
     ids.sort_unstable();
     let tolerated_count = ids.len().saturating_sub(1) / 2;
-    let failures = many(tolerated_count, "failure");
+    let failures = count_text(tolerated_count, "failure");
     let text = format!("With the voters {}, the quorum tolerates {failures}.", listed(ids.clone()));
     let description = &quorum.description;
     let is_down = |row: &ReplicaState| is_unresponsive(Some(row), description.leader_time);
@@ -254,6 +254,6 @@ fn format_voters(quorum: &ActiveQuorum, mut ids: Vec<BrokerId>) -> String {
     if ids.is_empty() {
         return text;
     }
-    let left = many(tolerated_count.saturating_sub(ids.len()), "further failure");
+    let left = count_text(tolerated_count.saturating_sub(ids.len()), "further failure");
     format!("{text} With {} down, as now, it tolerates {left}.", listed(ids))
 }

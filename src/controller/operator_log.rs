@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use crate::controller::{BackgroundTask, ChangeSource, Proposal, ProposalOutcome, RecordOrigin};
-use crate::describe::{PreviousState, ResourceNames, describe_changes_by, many};
+use crate::describe::{PreviousState, ResourceNames, describe_changes_by};
 use crate::ids::{ApiKey, BrokerId, Epoch, Millis, Offset};
 use crate::image::Image;
 use crate::records::batch::Batch;
@@ -14,6 +14,7 @@ use crate::rules::derive_scram_keys::ScramHash;
 use crate::settings::sasl::Mechanism;
 use crate::settings::{ANONYMOUS, Settings};
 use crate::text_escaping::escape_line;
+use crate::text_phrases::count_text;
 use crate::time_and_random::Ticks;
 
 /// Most origins that the line of a batch names.
@@ -298,7 +299,7 @@ impl fmt::Display for BatchLogLine {
         }
         for (index, (records, origin)) in self.origins.iter().take(ORIGINS_MAX).enumerate() {
             let separator = if index == 0 { "" } else { "," };
-            let records = many(*records as usize, "record");
+            let records = count_text(*records as usize, "record");
             write!(f, "{separator} {records} by {}", OriginText(origin))?;
         }
         if self.origins.len() > ORIGINS_MAX {

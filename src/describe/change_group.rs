@@ -6,6 +6,7 @@ use super::ChangeDescription;
 use super::partition_changes::NO_LEADER;
 use super::stored_state::ChangeAuthor;
 use crate::rules::stored_features::StoredFeature;
+use crate::text_phrases::count_text;
 
 /// Up to this many partitions are listed one by one.
 const LISTED_PARTITIONS_MAX: usize = 8;
@@ -122,9 +123,9 @@ impl ChangeGroup {
                 {
                     format!("{key}: partitions {first_partition} → {}", last_partition + 1)
                 }
-                _ => format!("{key} has {} more", many(count, "partition")),
+                _ => format!("{key} has {} more", count_text(count, "partition")),
             },
-            "partition.remove" => format!("{key} has {} fewer", many(count, "partition")),
+            "partition.remove" => format!("{key} has {} fewer", count_text(count, "partition")),
             "partition.move" => {
                 let mut moves: Vec<_> = self.moves.iter().collect();
                 moves.sort_by_key(|(_, (order, _))| *order);
@@ -178,7 +179,11 @@ impl ChangeGroup {
         let replicas = self.replica_count;
         match partitions {
             0 => String::new(),
-            _ => format!(": {}, {} each", many(partitions, "partition"), many(replicas, "replica")),
+            _ => format!(
+                ": {}, {} each",
+                count_text(partitions, "partition"),
+                count_text(replicas, "replica")
+            ),
         }
     }
 
@@ -224,11 +229,6 @@ impl ChangeGroup {
             _ => format!("{}-{{{}}}", self.resource_key, numbers.join(",")),
         }
     }
-}
-
-/// `1 topic`, `12 topics`.
-pub fn many(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

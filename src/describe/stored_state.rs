@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::ChangeDescription;
-use super::change_group::{ChangeGroup, many};
+use super::change_group::ChangeGroup;
 use crate::rules::moves::intent::{
     DECOMMISSION, EPOCHS, FACTORS, LAST_OPERATION, LIMITED_REBALANCE, MoveIntent, PAUSED,
     REBALANCE, SAVED_RATES, THROTTLE, parse_entry, parse_factor, parse_rebalance,
@@ -16,6 +16,7 @@ use crate::rules::policy::RULE_PREFIX;
 use crate::rules::stored_features::StoredFeature;
 use crate::rules::undersized_topics;
 use crate::text_normalization::list;
+use crate::text_phrases::count_text;
 
 /// The description of records that only change the place of the state.
 pub(super) const RELOCATION_TEXT: &str =
@@ -215,7 +216,8 @@ fn summary_phrase(summary: &MoveSummary) -> String {
     let MoveSummary { operation, partitions_moved, leader_changes, seconds, .. } = summary;
     let verb =
         if summary.is_cancelled { "noted the result of the cancelled" } else { "completed the" };
-    let (moves, leaders) = (many(*partitions_moved, "partition"), many(*leader_changes, "leader"));
+    let (moves, leaders) =
+        (count_text(*partitions_moved, "partition"), count_text(*leader_changes, "leader"));
     let since = if summary.is_partial { " since the last failover" } else { "" };
     format!("{verb} {operation}: moved {moves} and {leaders} in {seconds} s{since}")
 }

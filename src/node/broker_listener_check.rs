@@ -17,10 +17,10 @@ use crate::ids::{BrokerId, Endpoint, is_loopback};
 use crate::image::Image;
 use crate::input_grammar::parse_addresses;
 use crate::quorum::{BROKER_REPAIR_SECTION, configured_voter_endpoints};
-use crate::rules::maintenance::stop_check::nodes_text;
 use crate::settings::Settings;
 use crate::settings::listeners::join;
 use crate::text_escaping::escape_line;
+use crate::text_phrases::nodes_text;
 
 /// How often a running node looks for a change of the voters.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

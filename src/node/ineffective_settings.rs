@@ -21,11 +21,11 @@ use crate::observations::explanation::Explanation;
 use crate::observations::node_findings::{FindingKind, NodeFindings};
 use crate::rules::configs::overridden_settings::OverriddenSetting;
 use crate::rules::configs::{ConfigLayers, Overrides, cluster_defaults, overrides};
-use crate::rules::moves::report::count_text;
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::settings::listeners::join;
 use crate::text_escaping::escape_line;
+use crate::text_phrases::count_text;
 
 const OVERRIDE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// This check can read a file.

@@ -43,24 +43,12 @@ pub(crate) enum FindingKind {
     Note,
 }
 
-impl FindingKind {
-    /// The name of its problem in the list of the cluster's problems.
-    pub(crate) fn problem_name(self) -> &'static str {
-        match self {
-            Self::StalledCommits => "stalled_commits",
-            Self::SlowDisk => "slow_disks",
-            Self::SlowLink => "slow_links",
-            Self::UnreachableAddress => "unreachable_addresses",
-            Self::FailedLogin => "failed_controller_logins",
-            Self::NameResolution => "name_resolution",
-            Self::WrongClock => "wrong_clocks",
-            Self::DifferentState => "different_state",
-            Self::DamagedStorage => "damaged_storage",
-            Self::FrequentElections => "frequent_elections",
-            Self::IneffectiveSetting => "ineffective_settings",
-            Self::Note => "notes",
-        }
-    }
+/// One finding of this node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct OwnFinding {
+    pub(crate) kind: FindingKind,
+    pub(crate) observation: String,
+    pub(crate) command: Option<String>,
 }
 
 /// One finding, as nodes report it.
@@ -107,10 +95,10 @@ impl NodeFindings {
     }
 
     /// All findings, in the order of their kinds.
-    pub(crate) fn all(&self) -> Vec<NodeFinding> {
+    pub(crate) fn all(&self) -> Vec<OwnFinding> {
         let finding =
-            |((kind, _), observation): (&(FindingKind, String), &Explanation)| NodeFinding {
-                problem: kind.problem_name().to_owned(),
+            |((kind, _), observation): (&(FindingKind, String), &Explanation)| OwnFinding {
+                kind: *kind,
                 observation: observation.text.clone(),
                 command: observation.command.clone(),
             };
@@ -127,8 +115,8 @@ mod tests {
         let findings = NodeFindings::default();
         assert!(findings.set(FindingKind::SlowLink, "2", "first".to_owned()));
         assert!(!findings.set(FindingKind::SlowLink, "2", "second".to_owned()));
-        let expected = NodeFinding {
-            problem: "slow_links".to_owned(),
+        let expected = OwnFinding {
+            kind: FindingKind::SlowLink,
             observation: "second".to_owned(),
             command: None,
         };

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::describe::many;
 use crate::rules::config_keys::{self, BROKER};
 use crate::settings::security_keys::SECURITY_KEYS;
 use crate::settings::supported_keys;
 use crate::text_escaping::escape_line;
+use crate::text_phrases::count_text;
 
 const HIDDEN: &str = "[hidden]";
 /// A key is secret if its name ends in one of these. Kafka's table does not have all keys that YAKt reads.
@@ -28,7 +28,7 @@ pub(crate) fn format_without_secrets(properties: &BTreeMap<String, String>) -> S
     let mut lines: Vec<_> = properties.iter().filter_map(line).collect();
     let unknown_count = properties.len() - lines.len();
     if unknown_count > 0 {
-        lines.push(format!("# Left out: {}.", many(unknown_count, "unknown key")));
+        lines.push(format!("# Left out: {}.", count_text(unknown_count, "unknown key")));
     }
     lines.join("\n")
 }

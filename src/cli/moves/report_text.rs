@@ -2,10 +2,9 @@
 
 use crate::api::yakt_only::MovesAction;
 use crate::cli::text_table::format_table;
-use crate::rules::moves::report::{
-    BrokerMoves, MoveState, MovesReport, PartitionMove, count_text, size_text,
-};
+use crate::rules::moves::report::{BrokerMoves, MoveState, MovesReport, PartitionMove, size_text};
 use crate::rules::moves::summary::MoveSummary;
+use crate::text_phrases::count_text;
 use crate::time_and_random::utc;
 
 /// The response to this action, with at most `limit` partitions.

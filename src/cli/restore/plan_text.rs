@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::admin::backup::{RecordHolder, RecordsToSave, RestorePlan, RestoreSelection};
 use crate::api::yakt_only::RestoreTopic;
-use crate::describe::{ChangeDescription, diff_states, diff_states_of_one_log, many};
+use crate::describe::{ChangeDescription, diff_states, diff_states_of_one_log};
 use crate::ids::{self, BrokerId, Millis, base64};
 use crate::image::Image;
 use crate::text_escaping::escape_line;
+use crate::text_phrases::{count_text, nodes_text};
 
 /// Maximum number of objects of one kind to list.
 const SHOWN_MAX: usize = 50;
@@ -37,14 +38,17 @@ pub(super) fn format_records_to_save(topics: &[RecordsToSave]) -> Vec<String> {
         });
         if !running_brokers.is_empty() {
             let urgency = if left_ms.is_some() { " now" } else { "" };
-            lines.push(format!("  Stop {}{urgency}.", format_brokers(running_brokers)));
+            lines.push(format!(
+                "  Stop {}{urgency}.",
+                nodes_text("broker", &Vec::from_iter(running_brokers.clone()))
+            ));
         }
         for (count, effect) in [
             (affected_partitions.offline, "offline"),
             (affected_partitions.under_min_isr, "below min.insync.replicas"),
         ] {
             if count > 0 {
-                let partitions = many(count, "partition");
+                let partitions = count_text(count, "partition");
                 lines.push(format!(
                     "  During the stop, {partitions} of other topics will be {effect}."
                 ));
@@ -54,20 +58,16 @@ pub(super) fn format_records_to_save(topics: &[RecordsToSave]) -> Vec<String> {
         let topic = if is_unique { name.clone() } else { base64(*topic_id).to_string() };
         lines.push(format!(
             "  Before you start {}, run there: yakt strays -c server.properties --topic {topic}",
-            format_brokers(&(running_brokers | stopped_brokers))
+            nodes_text("broker", &Vec::from_iter(running_brokers | stopped_brokers))
         ));
     }
     if topics.len() > SHOWN_MAX {
         lines.push(format!(
             "Brokers may still have records of {} more.",
-            many(topics.len() - SHOWN_MAX, "topic")
+            count_text(topics.len() - SHOWN_MAX, "topic")
         ));
     }
     lines
-}
-
-fn format_brokers(ids: &BTreeSet<BrokerId>) -> String {
-    format!("broker{} {}", if ids.len() == 1 { "" } else { "s" }, ids::listed(ids.iter().copied()))
 }
 
 /// Rounded down, in the largest unit of which there are two.
@@ -75,7 +75,7 @@ fn format_time_left(ms: Millis) -> String {
     let units = [("hour", 3_600_000), ("minute", 60_000)];
     let (unit, unit_ms) =
         units.into_iter().find(|(_, unit_ms)| ms >= 2 * unit_ms).unwrap_or(("second", 1_000));
-    many(usize::try_from(ms / unit_ms).unwrap_or(0), unit)
+    count_text(usize::try_from(ms / unit_ms).unwrap_or(0), unit)
 }
 
 /// The plan, and the other differences from a backup.
@@ -174,13 +174,13 @@ fn format_restored_topic(
     RestoreTopic { name, topic_id, configs, partitions }: &RestoreTopic,
     current_image: &Image,
 ) -> String {
-    let count = many(partitions.len(), "partition");
+    let count = count_text(partitions.len(), "partition");
     if current_image.topic(*topic_id).is_some() {
         return format!("{name}: {count} that an earlier restore left out");
     }
     let replicas = partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
     let configs: String = configs.iter().map(|(key, value)| format!(", {key} = {value}")).collect();
-    format!("{name}: {count}, {} each{configs}", many(replicas, "replica"))
+    format!("{name}: {count}, {} each{configs}", count_text(replicas, "replica"))
 }
 
 /// `orders: retention.ms now 5, becomes 7`.

@@ -220,7 +220,7 @@ impl HealthMonitor {
             denied_brokers: Vec::new(),
             lockout_commands: Vec::new(),
             claimed_brokers: Vec::new(),
-            findings: self.observations.findings.all(),
+            findings: self.observations.findings.all().into_iter().map(Into::into).collect(),
             divergence: published_state.divergence.as_deref().map(str::to_owned),
             failed_logins: self.brokers_with_failed_logins(&published_state),
             defaults: health::protective_defaults(&self.settings),

@@ -3,9 +3,10 @@
 
 use rustc_hash::FxHashSet;
 
-use crate::describe::{ChangeDescription, many};
+use crate::describe::ChangeDescription;
 use crate::ids::{NO_BROKER, TopicId};
 use crate::records::current::MetadataRecord;
+use crate::text_phrases::count_text;
 
 /// So many changes of partitions need no summary.
 const SUMMARY_THRESHOLD: usize = 3;
@@ -62,8 +63,9 @@ impl PartitionEffects {
             (self.moved_count, "partition", " with new replicas"),
         ];
         let effects = effects.into_iter().filter(|(count, _, _)| *count > 0);
-        let effects: Vec<_> =
-            effects.map(|(count, noun, suffix)| format!("{}{suffix}", many(count, noun))).collect();
+        let effects: Vec<_> = effects
+            .map(|(count, noun, suffix)| format!("{}{suffix}", count_text(count, noun)))
+            .collect();
         if effects.is_empty() {
             return None;
         }

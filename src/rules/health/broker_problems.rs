@@ -9,15 +9,15 @@ use super::broker_notes::find_loopback_brokers;
 use super::diagnosis::Diagnosis;
 use super::partition_problems::{MissingReplicas, NamedPartitions, failed_log_dirs};
 use super::problem_kinds::ProblemKind::{self, *};
-use super::remedies::{Remedy, fill_template, first_few, sentence_about};
+use super::remedies::{Remedy, fill_template, sentence_about};
 use super::remedy_actions::RemedyAction::{self, *};
 use super::{HealthEvidence, NAMED_MAX, NodeReport, is_observer};
 use crate::ids::{BrokerId, is_loopback};
 use crate::image::{BrokerRegistration, Image, PartitionCursor, PartitionView};
-use crate::rules::moves::report::count_text;
 use crate::rules::stand_in_brokers::is_stand_in;
 use crate::settings::listeners::join;
 use crate::text_escaping::escape_line;
+use crate::text_phrases::{count_text, first_few};
 
 /// Turns the faults of brokers into problems.
 pub(super) struct BrokerProblems<'a> {
@@ -166,10 +166,7 @@ impl<'a> BrokerProblems<'a> {
             }
         }
         let fact = (!broken_links.is_empty()).then(|| {
-            format!(
-                "Replication fails between brokers that run: {}.",
-                first_few(broken_links.into_iter())
-            )
+            format!("Replication fails between brokers that run: {}.", first_few(broken_links))
         });
         let absent_brokers: BTreeSet<_> = missing.absent_brokers.iter().copied().collect();
         let mut remedies = Vec::from_iter(RepairCause.at(causes));
@@ -265,7 +262,7 @@ impl<'a> BrokerProblems<'a> {
         let sentence = |id: BrokerId| {
             let source = self.evidence.brokers.unadvertised_sources.get(&id)?;
             let hosts = self.image.broker(id)?.end_points.iter().map(|it| it.host.clone());
-            let hosts = first_few(BTreeSet::from_iter(hosts).into_iter());
+            let hosts = first_few(BTreeSet::from_iter(hosts));
             Some(format!(
                 "Broker {} sends its heartbeats from {source}, but advertises {hosts}.",
                 id.0

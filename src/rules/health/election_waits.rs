@@ -7,8 +7,8 @@ use crate::ids::{BrokerId, Millis};
 use crate::image::PartitionView;
 use crate::rules::DecisionContext;
 use crate::rules::leader_eligibility::LeaderEligibility;
-use crate::rules::moves::report::count_text;
 use crate::rules::offline_partitions::pending_election::{PendingElection, WaitKind};
+use crate::text_phrases::count_text;
 
 /// Most elections that one scan holds. A million would take seconds from the comparison of their logs.
 pub(super) const EXAMINED_MAX: usize = 100_000;

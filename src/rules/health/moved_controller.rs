@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use super::HealthProblem;
 use super::diagnosis::Diagnosis;
 use super::problem_kinds::ProblemKind;
-use super::remedies::{AdvisedRemedy, fill_template, first_few};
+use super::remedies::{AdvisedRemedy, fill_template};
 use super::remedy_actions::RemedyAction;
 use crate::ids::BrokerId;
+use crate::text_phrases::first_few;
 
 /// Adds the cause and the remedy for controller `id`, whose log has other voters at these former addresses.
 pub(super) fn explain(

@@ -14,7 +14,7 @@ use crate::ids::{BrokerId, Millis, QuorumView};
 use crate::image::Image;
 use crate::observations::broker_measurement::BrokerMeasurement;
 use crate::observations::explanation::Explanation;
-use crate::observations::node_findings::{FindingKind, NodeFinding};
+use crate::observations::node_findings::{FindingKind, NodeFinding, OwnFinding};
 use crate::rules::configs::overridden_settings::postpone_if_replicas_are_missing;
 
 /// With less free space than this a disk is nearly full: the default retention of the metadata log may take as much. For
@@ -94,6 +94,33 @@ pub(crate) fn unreported_voters(
     let voters = quorum.replicas.iter().filter(|row| quorum.leads() && quorum.has_vote(row));
     let responding_voters = voters.filter(|row| !is_unresponsive(Some(row), now)).map(|row| row.id);
     responding_voters.filter(|id| reports.iter().all(|it| it.condition.node_id != id.0)).collect()
+}
+
+impl FindingKind {
+    /// The name under which nodes report it: that of its problem.
+    pub(crate) fn problem_name(self) -> &'static str {
+        let problem = match self {
+            Self::StalledCommits => StalledCommits,
+            Self::SlowDisk => SlowDisks,
+            Self::SlowLink => SlowLinks,
+            Self::UnreachableAddress => UnreachableAddresses,
+            Self::FailedLogin => FailedControllerLogins,
+            Self::NameResolution => NameResolution,
+            Self::WrongClock => WrongClocks,
+            Self::DifferentState => DifferentState,
+            Self::DamagedStorage => DamagedStorage,
+            Self::FrequentElections => FrequentElections,
+            Self::IneffectiveSetting => IneffectiveSettings,
+            Self::Note => return "notes",
+        };
+        problem.name()
+    }
+}
+
+impl From<OwnFinding> for NodeFinding {
+    fn from(OwnFinding { kind, observation, command }: OwnFinding) -> Self {
+        Self { problem: kind.problem_name().to_owned(), observation, command }
+    }
 }
 
 /// Each observation of this kind, with the nodes that have made it. Controllers mostly have equal files.
@@ -246,26 +273,5 @@ mod tests {
         let (problem, _) = diagnose_finding(&reports, first.0, &Image::default()).unwrap().finish();
         assert_eq!(problem.hint, "Controllers 1, 2: a=2. Controller 1: b=1.");
         assert_eq!(NodeReport::notes(&reports), ["Controller 3: c=3."]);
-    }
-
-    #[test]
-    fn every_kind_of_finding_has_a_problem() {
-        use FindingKind::*;
-        let kinds = [
-            StalledCommits,
-            SlowDisk,
-            SlowLink,
-            UnreachableAddress,
-            FailedLogin,
-            NameResolution,
-            WrongClock,
-            DifferentState,
-            DamagedStorage,
-            FrequentElections,
-            IneffectiveSetting,
-        ];
-        for name in kinds.map(FindingKind::problem_name) {
-            assert_ne!(ProblemKind::from_name(name), OfLaterRelease, "{name}");
-        }
     }
 }

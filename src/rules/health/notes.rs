@@ -7,8 +7,8 @@ use super::NAMED_MAX;
 use super::remedies::fill_template;
 use crate::ids::BrokerId;
 use crate::image::Image;
-use crate::rules::moves::report::count_text;
 use crate::text_escaping::escape_line;
+use crate::text_phrases::count_text;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -8,10 +8,11 @@ use super::is_observer;
 use super::problem_kinds::ProblemKind::*;
 use super::remedy_actions::RemedyAction::*;
 use crate::rules::maintenance::demotions::Demotions;
-use crate::rules::moves::report::{MoveState, MovesReport, count_text};
+use crate::rules::moves::report::{MoveState, MovesReport};
 use crate::rules::moves::summary::OperationKind;
 use crate::rules::policy::{TopicPolicy, outdated_voters};
 use crate::rules::{ReadContext, kafka_3_9};
+use crate::text_phrases::count_text;
 
 pub(super) fn diagnose(evidence: &HealthEvidence<'_>) -> Vec<Option<Diagnosis>> {
     let view = &evidence.cluster.view;

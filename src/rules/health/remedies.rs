@@ -7,6 +7,7 @@ use super::NAMED_MAX;
 use super::remedy_actions::{ActionRisk, RemedyAction};
 use crate::ids::BrokerId;
 use crate::text_escaping::escape_line;
+use crate::text_phrases::first_ids;
 
 #[derive(Clone, Debug)]
 pub(super) struct Remedy {
@@ -137,7 +138,7 @@ pub(super) fn fill_template(template: &str, ids: &[BrokerId]) -> String {
         ("id", ..) => "ID".to_owned(),
         (noun, _, []) => format!("the {noun}s"),
         (noun, _, [id]) => format!("{noun} {}", id.0),
-        (noun, ..) => format!("{noun}s {}", first_few(ids.iter().map(|id| id.0.to_string()))),
+        (noun, ..) => format!("{noun}s {}", first_ids(ids.iter().copied())),
     };
     template.split(['{', '}']).enumerate().map(fill).collect()
 }
@@ -149,11 +150,4 @@ pub(super) fn sentence_about(
 ) -> Option<String> {
     let ids: Vec<_> = ids.into_iter().collect();
     (!ids.is_empty()).then(|| fill_template(template, &ids))
-}
-
-/// The first items, and the number of the others.
-pub(super) fn first_few(items: impl ExactSizeIterator<Item = String>) -> String {
-    let omitted_count = items.len().saturating_sub(NAMED_MAX);
-    let text = items.take(NAMED_MAX).collect::<Vec<_>>().join(", ");
-    if omitted_count > 0 { format!("{text} and {omitted_count} more") } else { text }
 }

@@ -7,13 +7,14 @@ use utoipa::ToSchema;
 
 use super::demotions::{DEMOTION_FEATURE, DemotionState, Demotions};
 use super::leader_transfer::{dropped_follower, is_displaced_preferred_leader, next_leader};
-use super::stop_check::{StopReport, elr_warning, nodes_text};
+use super::stop_check::{StopReport, elr_warning};
 use crate::ids::{ApiKey, BrokerId};
 use crate::image::PartitionCursor;
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::catch_up_wait::{CATCH_UP_WAIT_MS_MAX, is_replica_awaited};
 use crate::rules::policy::voters_without_feature;
+use crate::text_phrases::nodes_text;
 
 /// Most partitions that are named for one broker.
 const NAMED_PARTITIONS_MAX: usize = 20;

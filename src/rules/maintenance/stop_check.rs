@@ -18,6 +18,8 @@ use crate::image::{Image, PartitionCursor, PartitionView};
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 
+pub use crate::text_phrases::nodes_text;
+
 /// Most partitions that a report lists.
 pub const AFFECTED_LISTED_MAX: usize = 1_000;
 /// If the brokers have more replicas than this part of all partitions, it is faster to read all partitions in their order.
@@ -357,11 +359,6 @@ pub fn is_broker(image: &Image, id: BrokerId) -> bool {
 pub fn is_controller(view: &ReadContext<'_>, id: BrokerId) -> bool {
     view.quorum.voters.iter().any(|voter| voter.id == id)
         || view.image.controller(id).is_some() && !is_broker(view.image, id)
-}
-
-/// `broker 1`, or `brokers 1, 2`.
-pub fn nodes_text(noun: &str, ids: &[BrokerId]) -> String {
-    format!("{noun}{} {}", if ids.len() == 1 { "" } else { "s" }, listed(ids.iter().copied()))
 }
 
 fn raw_ids(ids: &[BrokerId]) -> Vec<i32> {

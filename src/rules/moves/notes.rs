@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::report::{MoveState, count_text, size_text};
+use super::report::{MoveState, size_text};
 use super::{MoveContext, throttles};
 use crate::ids::{BrokerId, listed};
 use crate::rules::new_partitions::has_uncordoned_dirs;
+use crate::text_phrases::{count_text, first_ids};
 
 /// Most brokers in a note.
 const LISTED_BROKERS_MAX: usize = 10;
@@ -20,7 +21,7 @@ pub(super) fn build_report_notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec
         notes.push(format!(
             "Unregistered brokers stay decommissioned if they start again: {}. Their ids are free {} s after the last \
              decommissioned broker has stopped, or after `yakt decommission ID --cancel`",
-            format_brokers(ctx.intent.removed_brokers.iter().copied()),
+            first_ids(ctx.intent.removed_brokers.iter().copied()),
             ctx.view.settings.yakt_moves_broker_timeout_ms / 1_000
         ));
     }
@@ -40,7 +41,7 @@ pub(super) fn build_report_notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec
         };
         notes.push(format!("Sizes are unknown ({reason}). Partitions are placed by count, and free space is not checked"));
     } else if let Some(failure) = failure {
-        let brokers = format_brokers(ctx.sizes.failures().map(|(broker, _)| broker));
+        let brokers = first_ids(ctx.sizes.failures().map(|(broker, _)| broker));
         notes.push(format!(
             "Brokers without sizes get no replicas until they report: {brokers} ({failure})"
         ));
@@ -57,7 +58,7 @@ pub(super) fn build_report_notes(ctx: &MoveContext<'_>, state: MoveState) -> Vec
         notes.push(format!(
             "Brokers with a throttled rate of their own use that one, the lowest being {}/s: {}",
             size_text(lowest_rate),
-            format_brokers(overridden.iter().map(|(id, _)| *id))
+            first_ids(overridden.iter().map(|(id, _)| *id))
         ));
     }
     notes.extend(unusable_broker_notes(ctx));
@@ -80,7 +81,7 @@ pub(super) fn unusable_broker_notes(ctx: &MoveContext<'_>) -> Vec<String> {
     if !without_rack.is_empty() && image.brokers().any(|broker| broker.rack.is_some()) {
         notes.push(format!(
             "Brokers without broker.rack may be in any rack, so they do not replace brokers that have one: {}",
-            format_brokers(without_rack)
+            first_ids(without_rack)
         ));
     }
     let cordoned_brokers =
@@ -90,7 +91,7 @@ pub(super) fn unusable_broker_notes(ctx: &MoveContext<'_>) -> Vec<String> {
         notes.push(format!(
             "Brokers whose log directories are all cordoned get no replicas: {}. Change their cordoned.log.dirs with \
              kafka-configs; it outlasts a registration",
-            format_brokers(cordoned_brokers)
+            first_ids(cordoned_brokers)
         ));
     }
     if ctx.intent.rebalance.is_none() {
@@ -99,7 +100,7 @@ pub(super) fn unusable_broker_notes(ctx: &MoveContext<'_>) -> Vec<String> {
         if !inactive_brokers.is_empty() {
             notes.push(format!(
                 "Brokers that are down or still starting get no replicas: {}",
-                format_brokers(inactive_brokers)
+                first_ids(inactive_brokers)
             ));
         }
         return notes;
@@ -124,16 +125,6 @@ pub(super) fn unusable_broker_notes(ctx: &MoveContext<'_>) -> Vec<String> {
     let omitted_count = down_brokers.len().saturating_sub(LISTED_BROKERS_MAX);
     notes.extend((omitted_count > 0).then(|| format!("The same holds for {omitted_count} more")));
     notes
-}
-
-/// The first ids, and the number of the others.
-pub(super) fn format_brokers(brokers: impl IntoIterator<Item = BrokerId>) -> String {
-    let mut brokers = brokers.into_iter();
-    let names = listed(brokers.by_ref().take(LISTED_BROKERS_MAX));
-    match brokers.count() {
-        0 => names,
-        more => format!("{names} and {more} more"),
-    }
 }
 
 /// The first names, and `…` if there are more.

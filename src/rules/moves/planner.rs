@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::balance_leaders::balance_leaders;
 use super::intent::Decommission;
 use super::model::{ClusterModel, Measure};
-use super::notes::{format_brokers, format_names};
+use super::notes::format_names;
 use super::planned_move::PlannedMove;
 use super::rack_spread::RackLoss;
-use super::report::{count_text, size_text};
+use super::report::size_text;
 use super::{
     MoveContext, PartitionKey, balance, partition_key, partition_name, replication_factor,
     unevenness,
@@ -25,6 +25,7 @@ use crate::rules::leader_eligibility::offline_replicas;
 use crate::rules::maintenance::demotions::Demotions;
 use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 use crate::rules::reassignment::target_replicas;
+use crate::text_phrases::{count_text, first_ids};
 
 /// A partition below the mean size divided by this is placed by count, because its bytes hardly change the order of the
 /// brokers.
@@ -348,13 +349,13 @@ fn describe_rack_loss(ctx: &MoveContext<'_>, broker: BrokerId, loss: RackLoss) -
     let (cause, remedy) = match (loss, rack) {
         (RackLoss::WhileBrokerIsDown, _) => (
             "one rack would have more of the replicas whose brokers are up".to_owned(),
-            format!("Start the brokers that are down ({})", format_brokers(down_brokers.map(|broker| broker.id))),
+            format!("Start the brokers that are down ({})", first_ids(down_brokers.map(|broker| broker.id))),
         ),
         (RackLoss::UnknownRack, _) => {
             let without_rack = other_brokers().filter(|broker| broker.rack.is_none()).map(|broker| broker.id);
             (
                 "they would go to a broker without a rack, which may share one with their other replicas".to_owned(),
-                format!("Set broker.rack on the brokers without one ({})", format_brokers(without_rack)),
+                format!("Set broker.rack on the brokers without one ({})", first_ids(without_rack)),
             )
         }
         (_, Some(Some(rack))) => {

@@ -10,11 +10,10 @@ use super::MoveContext;
 use super::balance_topics::TopicSpread;
 use super::intent::FactorChange;
 use super::model::{ClusterModel, Measure};
-use super::notes::format_brokers;
 use super::planner::format_partitions;
-use super::report::count_text;
 use crate::rules::leader_eligibility::offline_replicas;
 use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
+use crate::text_phrases::{count_text, first_ids};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum FactorObstacle {
@@ -215,7 +214,7 @@ fn describe_obstacle(
                 .brokers
                 .iter()
                 .filter(|broker| !broker.can_accept_replicas && stays(broker.id));
-            let names = Some(format_brokers(unusable.map(|broker| broker.id)))
+            let names = Some(first_ids(unusable.map(|broker| broker.id)))
                 .filter(|broker| !broker.is_empty());
             format!(
                 "the brokers of a rack that they lack are down, cordoned or full{}. Make one available, or use \

@@ -8,6 +8,8 @@ use super::summary::MoveSummary;
 use crate::ids::BrokerId;
 use crate::image::Image;
 
+pub use crate::text_phrases::count_text;
+
 /// The state of decommissions, rebalances and changes of replication factors; in a dry run, the state right after the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default)]
@@ -186,11 +188,6 @@ pub fn size_text(bytes: u64) -> String {
 /// Reads a throttle such as `80MB`, `1.5GB/s` or `500000`, as bytes per second.
 pub fn parse_throttle(text: &str) -> Result<u64, String> {
     crate::input_grammar::parse_rate(text)
-}
-
-/// `1 replica`, `2 replicas`.
-pub fn count_text(count: usize, noun: &str) -> String {
-    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

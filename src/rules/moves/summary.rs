@@ -10,12 +10,13 @@ use utoipa::ToSchema;
 
 use super::MoveContext;
 use super::intent::{LAST_OPERATION, MoveIntent};
-use super::notes::{format_brokers, format_names, unusable_broker_notes};
+use super::notes::{format_names, unusable_broker_notes};
 use super::planned_move::PlannedMove;
 use crate::ids::Millis;
 use crate::image::Image;
 use crate::records::Record;
 use crate::rules::stored_features::StoredState;
+use crate::text_phrases::first_ids;
 
 const COMPLETE: &str = "complete";
 const CANCELLED: &str = "cancelled";
@@ -103,7 +104,7 @@ impl OperationKind {
                 let plural = if intent.decommissions.len() == 1 { "" } else { "s" };
                 format!(
                     "decommission of broker{plural} {}",
-                    format_brokers(intent.decommissions.keys().copied())
+                    first_ids(intent.decommissions.keys().copied())
                 )
             }
             Self::Rebalance => {

@@ -5,11 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::balance::LoadBand;
 use super::balance_topics::TopicSpread;
 use super::model::{ClusterModel, Measure};
-use super::notes::{format_brokers, format_names};
+use super::notes::format_names;
 use super::planner::format_partitions;
-use super::report::{count_text, size_text};
+use super::report::size_text;
 use super::{MoveContext, partition_name};
 use crate::image::PartitionView;
+use crate::text_phrases::{count_text, first_ids};
 
 /// The partitions of the rebalanced topics that a rebalance does not change: by reason, their number and the first one.
 #[derive(Default)]
@@ -106,7 +107,7 @@ fn failed_directory_notes(
     if !brokers.is_empty() {
         notes.push(format!(
             "Brokers with a failed log directory get no replicas while it has any: {}. The plan replaces {} of {} there",
-            format_brokers(brokers),
+            first_ids(brokers),
             offline_replicas.len() - staying_partitions.len(),
             count_text(offline_replicas.len(), "replica")
         ));

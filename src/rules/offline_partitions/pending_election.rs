@@ -12,8 +12,8 @@ use crate::ids::BrokerId;
 use crate::image::{Partition, PartitionView};
 use crate::rules::DecisionContext;
 use crate::rules::leader_eligibility::LeaderEligibility;
-use crate::rules::maintenance::stop_check::nodes_text;
 use crate::rules::partition_change::PartitionChange;
+use crate::text_phrases::nodes_text;
 use crate::time_and_random::time_left_text;
 
 /// Most brokers that a sentence names.

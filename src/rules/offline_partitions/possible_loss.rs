@@ -2,7 +2,7 @@
 
 use super::Candidates;
 use crate::ids::BrokerId;
-use crate::rules::maintenance::stop_check::nodes_text;
+use crate::text_phrases::nodes_text;
 
 /// The default stands for an election that provably loses nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -12,13 +12,12 @@ use super::Findings;
 use super::broker_probe::{BrokerProbe, FailureKind, ProbeFailure};
 use crate::admin::backup::fetch_cluster_state::ClusterState;
 use crate::client::broker_client::BrokerConnector;
-use crate::describe::many;
 use crate::ids::{BrokerId, COMMAND_CLIENT_ID};
-use crate::rules::maintenance::stop_check::nodes_text;
 use crate::rules::mutation_quota::most_specific_quota;
 use crate::settings::sasl::OutboundLogin;
 use crate::settings::{LOG_COMPARISON_KEY, Settings};
 use crate::sockets::open_files::OpenFileBudget;
+use crate::text_phrases::{count_text, nodes_text};
 
 const CATEGORY: &str = "log comparison";
 /// The time limit for one broker. A probe with TLS and SCRAM takes about 12 round trips.
@@ -124,10 +123,11 @@ async fn probe_brokers(findings: &mut Findings, probe: &BrokerProbe<'_>, time_li
         );
     }
     if passed_count > 0 {
-        let (brokers, topic_count) = (many(passed_count, "running broker"), image.counts().topics);
+        let (brokers, topic_count) =
+            (count_text(passed_count, "running broker"), image.counts().topics);
         let permissions = match checked_topics.len() {
             0 => "Read on topics is not checked without replicas".to_owned(),
-            count => format!("Read is checked for {count} of {}", many(topic_count, "topic")),
+            count => format!("Read is checked for {count} of {}", count_text(topic_count, "topic")),
         };
         findings.add_passed(CATEGORY, format!("this node can ask {brokers}; {permissions}"));
     }
@@ -149,7 +149,7 @@ fn check_quota(findings: &mut Findings, probe: &BrokerProbe<'_>) {
         let text = format!(
             "the quota consumer_byte_rate={rate} is too low to ask a broker for {}. Set at least {needed_rate} for the user of \
              yakt.moves.client.config, or ANONYMOUS without a login, with the client id {COMMAND_CLIENT_ID}{condition}",
-            many(replica_count, "log")
+            count_text(replica_count, "log")
         );
         findings.add_warning(CATEGORY, text);
     }

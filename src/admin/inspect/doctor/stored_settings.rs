@@ -7,8 +7,8 @@ use crate::image::Image;
 use crate::node::BrokerFiles;
 use crate::node::ineffective_settings::{overridden_in_broker_files, overridden_in_own_file};
 use crate::rules::configs::overridden_settings::postpone_if_replicas_are_missing;
-use crate::rules::maintenance::stop_check::nodes_text;
 use crate::settings::Settings;
+use crate::text_phrases::nodes_text;
 
 const CATEGORY: &str = "stored settings";
 

@@ -16,10 +16,10 @@ use crate::admin::backup::remaining_replicas::{RemainingReplicas, ReplicaFiles, 
 use crate::admin::replica_dirs::replicas_on_disk::BrokerLogDirs;
 use crate::admin::replica_dirs::stray_partition_dir::{StrayKind, StrayReplica};
 use crate::api::yakt_only::RestoredPartition;
-use crate::describe::many;
 use crate::ids::{BrokerId, ConfigResource, Millis, TopicId, listed};
 use crate::image::{Image, Partition};
 use crate::rules::configs::UNCLEAN_LEADER_ELECTION_ENABLE;
+use crate::text_phrases::count_text;
 
 /// Longest name of a topic.
 const TOPIC_NAME_MAX: usize = 249;
@@ -214,7 +214,7 @@ impl<'a> StrayPlanner<'a> {
                     .flat_map(|partition| remaining_replicas.brokers_with_records(partition));
                 let other_brokers: BTreeSet<_> =
                     other_brokers.filter(|id| *id != self.broker()).collect();
-                let count = many(missing_partitions.len(), "partition");
+                let count = count_text(missing_partitions.len(), "partition");
                 let empty_restore_command = format!("`yakt restore --topic {name} --empty`");
                 steps.push(if other_brokers.is_empty() {
 format!("{name} still lacks {count}, whose records no broker has. Add them with {empty_restore_command}.")

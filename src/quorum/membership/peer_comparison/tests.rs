@@ -21,10 +21,9 @@ fn identities(node: &Quorum) -> PeerIdentities {
 
 fn findings(node: &Quorum) -> Vec<String> {
     let findings = identities(node).connection_security().findings().all().into_iter();
-    let kinds =
-        [FindingKind::DifferentState, FindingKind::WrongClock].map(FindingKind::problem_name);
-    let findings = findings.filter(|finding| kinds.contains(&finding.problem.as_str()));
-    findings.map(|finding| format!("{}: {}", finding.problem, finding.observation)).collect()
+    let kinds = [FindingKind::DifferentState, FindingKind::WrongClock];
+    let findings = findings.filter(|finding| kinds.contains(&finding.kind));
+    findings.map(|it| format!("{}: {}", it.kind.problem_name(), it.observation)).collect()
 }
 
 /// A topic with so many partitions that a debug build does not check the leader's image against the records.
