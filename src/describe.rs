@@ -21,6 +21,7 @@ use crate::records::control::ControlRecord;
 use crate::records::current::MetadataRecord;
 use crate::rules::stored_features::is_relocation;
 
+pub use crate::released::functions::describe_control_records;
 pub use crate::released::record_functions::{describe_changes, describe_records};
 pub use crate::text_phrases::count_text as many;
 use change_group::ChangeGroup;
@@ -108,11 +109,6 @@ impl ChangeDescription {
 /// Whether changes with this action are shown only on request.
 pub fn is_routine(action: &str) -> bool {
     ROUTINE_ACTIONS.contains(&action)
-}
-
-/// Describes control records.
-pub fn describe_control_records(records: &[ControlRecord]) -> Vec<ChangeDescription> {
-    describe_quorum_changes(records, &[])
 }
 
 /// Works like `describe_control_records`, but with the voters before the records, or with none if they are not known.

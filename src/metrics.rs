@@ -159,33 +159,9 @@ impl Metrics {
     pub fn logins_failed(&self, reason: LoginFailure) -> u64 {
         self.logins_failed[reason as usize].get()
     }
-    /// Stores the time of a registered broker's heartbeat.
-    pub fn note_heartbeat(&self, broker: BrokerId, time: Ticks) {
-        self.observations.note_heartbeat(broker, time);
-    }
-    /// Removes unregistered brokers, if more brokers are stored than registered.
-    pub fn remove_unregistered(
-        &self,
-        registered_count: usize,
-        is_registered: impl Fn(BrokerId) -> bool,
-    ) {
-        self.observations.remove_unregistered(registered_count, is_registered);
-    }
     /// The time of each broker's last heartbeat to this node.
     pub fn heartbeats(&self) -> BTreeMap<BrokerId, Ticks> {
         self.observations.heartbeats()
-    }
-    /// Stores that the registration of a broker was refused.
-    pub fn registration_refused(&self, broker: BrokerId, reason: &str, now: Ticks) {
-        self.observations.refused_registrations.note(broker, reason, now);
-    }
-    /// Stores that a broker has registered.
-    pub fn registration_accepted(&self, broker: BrokerId) {
-        self.observations.refused_registrations.forget(broker);
-    }
-    /// The brokers that have been refused for a while, with the last reason.
-    pub fn refused_brokers(&self, now: Ticks) -> Vec<(BrokerId, String)> {
-        self.observations.refused_registrations.current(now)
     }
     /// Counts violations of a rule for topics.
     pub fn add_policy_violations(&self, rule: &Arc<str>, mode: &'static str, count: u64) {

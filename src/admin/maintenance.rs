@@ -5,11 +5,12 @@ use anyhow::Result;
 use crate::admin::send_to_leader::send_operation;
 use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest, MovesRequest, PolicyRequest};
 use crate::client::kafka_client::BootstrapControllers;
-use crate::controller::maintenance_command::{CanStop, Demote};
-use crate::rules::maintenance::demotion_report::DemotionReport;
+use crate::controller::maintenance_command::CanStop;
 use crate::rules::maintenance::stop_check::StopReport;
 use crate::rules::moves::report::MovesReport;
 use crate::rules::policy::report::PolicyReport;
+
+pub use crate::released::functions::change_demotions;
 
 /// Sends the request to the leader. Returns its report, and the obstacle that prevents the request, if any.
 pub async fn change_moves(
@@ -35,16 +36,4 @@ pub async fn fetch_stop_report(
     let (nodes, action) = (nodes.to_vec(), MaintenanceAction::CanStop);
     let request = MaintenanceRequest { nodes, action, is_dry_run: false, is_command: true };
     send_operation(controllers, &CanStop(request.into())).await
-}
-
-/// Shows or changes the demotion of these brokers.
-pub async fn change_demotions(
-    controllers: &BootstrapControllers,
-    brokers: &[i32],
-    action: MaintenanceAction,
-    is_dry_run: bool,
-) -> Result<DemotionReport> {
-    let request =
-        MaintenanceRequest { nodes: brokers.to_vec(), action, is_dry_run, is_command: true };
-    send_operation(controllers, &Demote(request.into())).await
 }

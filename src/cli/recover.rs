@@ -9,7 +9,7 @@ use super::{NodeFile, block_on, load_settings, print_line};
 use crate::admin::log_files::{LogCopy, MissingTopic};
 use crate::admin::recovery::{self, RecoveryPlan};
 use crate::format::meta_properties::date;
-use crate::ids::{BrokerId, base64};
+use crate::ids::base64;
 use crate::text_escaping::quote_shell_argument;
 use crate::text_phrases::{count_text, nodes_text};
 

@@ -22,7 +22,7 @@ use crate::admin::inspect::{
 };
 use crate::client::cluster_address::ClusterAddress;
 use crate::client::kafka_client::BootstrapControllers;
-use crate::ids::{BrokerId, listed};
+use crate::ids::BrokerId;
 use crate::observations::observer_report::ObserverReport;
 use crate::rules::health::{HealthNote, ProblemKind, next_steps};
 use crate::settings::Settings;

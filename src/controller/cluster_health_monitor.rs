@@ -277,11 +277,6 @@ impl HealthMonitor {
         }
     }
 
-    /// The health of the cluster as the leader judges it, or as far as this node knows it if no leader answers.
-    pub async fn ask(&self, leader: &LeaderRouter) -> ClusterHealth {
-        self.assess(leader).await.health
-    }
-
     /// Works like `ask`, but with the claims and the remedies.
     pub(crate) async fn assess(&self, leader: &LeaderRouter) -> HealthAssessment {
         let started_at = Instant::now();

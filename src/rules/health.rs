@@ -29,12 +29,14 @@ mod moved_controller;
 mod next_steps;
 mod node_reports;
 mod notes;
+mod older_releases;
 mod operation_problems;
 mod partition_ids;
 mod partition_problems;
 mod problem_kinds;
 mod recent_events;
 mod refusals;
+#[path = "../released/health.rs"]
 mod released_views;
 mod remedies;
 mod remedy_actions;

@@ -24,6 +24,8 @@ use crate::ids::{BrokerEpoch, BrokerId, Epoch, PartitionIndex, TopicId};
 use crate::image::{Image, PartitionView};
 use crate::time_and_random::Ticks;
 
+pub use crate::released::log_answers::{LogAnswer, ReplicaLogEnd};
+
 /// An election waits this long for the answers of running replicas. A broker opens its listeners only after it is
 /// unfenced. The rest of 30 seconds is left for the commit.
 pub(crate) const ANSWER_WAIT_MS: i64 = 25_000;
@@ -31,15 +33,6 @@ pub(crate) const ANSWER_WAIT_MS: i64 = 25_000;
 const PARTITIONS_PER_REQUEST_MAX: usize = 5_000;
 
 type PartitionKey = (TopicId, PartitionIndex);
-
-/// The end of a replica's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ReplicaLogEnd {
-    /// The last leader epoch in the log. A log without records may have none.
-    pub epoch: Option<Epoch>,
-    /// The offset after the last record.
-    pub offset: i64,
-}
 
 /// A partition whose log a broker is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,20 +46,6 @@ pub struct LogQuery {
     pub leader_epoch: Epoch,
     /// The last epoch of another replica, whose end in this log is needed to compare the two.
     pub(crate) compared_epoch: Option<Epoch>,
-}
-
-/// The result of a [`LogQuery`]. Each text is the reason.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum LogAnswer {
-    /// The end of the log.
-    End(ReplicaLogEnd),
-    /// The broker has responded, but cannot tell the end yet.
-    NotReady(Arc<str>),
-    /// The broker has not responded, or another one has.
-    Failed(Arc<str>),
-    /// The configuration or the permissions do not allow the query.
-    Refused(Arc<str>),
 }
 
 /// Why a broker has not reported a log.
@@ -129,39 +108,6 @@ impl ReplicaLogs {
             }
         }
         queries
-    }
-
-    /// Stores the answers of a broker to queries that were made from this image, and drops its outdated ones. Returns
-    /// whether an election would see a difference. An answer shows only the end of a log, so it proves less than the
-    /// queries of a node do.
-    pub fn add_answers(
-        &mut self,
-        image: &Image,
-        broker: BrokerId,
-        answers: impl IntoIterator<Item = (LogQuery, LogAnswer)>,
-        now: Ticks,
-    ) -> bool {
-        let results = answers.into_iter().map(|(query, answer)| {
-            let result = match answer {
-                LogAnswer::End(ReplicaLogEnd { epoch, offset }) => Ok(ReplicaLog {
-                    start_offset: if epoch.is_some() { 0 } else { offset },
-                    end_offset: offset,
-                    last_epoch: epoch,
-                    earlier_epochs: query
-                        .compared_epoch
-                        .map(|it| (it, Default::default()))
-                        .into_iter()
-                        .collect(),
-                    ..ReplicaLog::default()
-                }),
-                LogAnswer::NotReady(reason) | LogAnswer::Failed(reason) => {
-                    Err(QueryFailure::failed(reason))
-                }
-                LogAnswer::Refused(reason) => Err(QueryFailure::refused(reason)),
-            };
-            (query, result)
-        });
-        self.add_results(image, broker, results, now)
     }
 
     /// Stores the results of queries that were made from this image, and drops the outdated ones of this broker. Returns

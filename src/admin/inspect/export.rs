@@ -26,12 +26,6 @@ pub enum Export {
     Controllers(String, Vec<PathBuf>),
 }
 
-/// Writes Kafka's files from the store of a stopped node into `output`, and returns their paths. An existing
-/// file is an error.
-pub async fn export(settings: &Settings, kind: Export, output: &Path) -> Result<Vec<PathBuf>> {
-    export_with_warnings(settings, kind, output, &|_| {}).await
-}
-
 /// Works like `export`. `warn` gets the consequences that the operator may not expect.
 pub async fn export_with_warnings(
     settings: &Settings,

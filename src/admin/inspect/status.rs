@@ -115,11 +115,6 @@ impl StatusDetails {
     }
 }
 
-/// Asks these controllers for the state of the cluster.
-pub async fn status(controllers: &BootstrapControllers) -> Result<ClusterStatus> {
-    Ok(status_with_details(controllers).await?.0)
-}
-
 /// Works like `status`, with its details.
 pub(crate) async fn status_with_details(
     controllers: &BootstrapControllers,
@@ -190,11 +185,6 @@ async fn status_of_other_node(
         }
     }
     None
-}
-
-/// The state of the cluster from the HTTP listener of one node.
-pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
-    Ok(status_with_details_over_http(client).await?.0)
 }
 
 /// The details in the responses of `/v1/cluster` and `/v1/quorum`.

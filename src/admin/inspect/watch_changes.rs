@@ -52,20 +52,6 @@ pub enum ChangesEnd {
 }
 
 impl HttpClient {
-    /// Passes the changes since that moment to `on_event`, then each new change when it is committed. Returns the
-    /// first error of `on_event`, or an error if the first connection fails.
-    pub async fn follow(
-        &self,
-        start_position: Option<&str>,
-        on_event: &mut (dyn FnMut(WatchEvent) -> Result<()> + Send),
-    ) -> Result<()> {
-        self.read_changes(
-            &ChangeQuery { since: start_position.map(str::to_owned), ..ChangeQuery::default() },
-            on_event,
-        )
-        .await
-    }
-
     /// Works like `follow`, but for the selected changes.
     pub async fn read_changes(
         &self,

@@ -45,16 +45,6 @@ pub struct StrayReplicas {
 }
 
 impl StrayReplicas {
-    /// Reads the disks of the broker with this properties file, which must be stopped, and the metadata of its
-    /// controllers. Changes nothing. With `should_restore_separately`, replicas without a place become topics of their own.
-    pub async fn find(file: &Path, should_restore_separately: bool) -> Result<Self> {
-        Self::find_with_options(
-            file,
-            &StrayOptions { should_restore_separately, ..StrayOptions::default() },
-        )
-        .await
-    }
-
     /// Works like `find`, but with all options.
     pub async fn find_with_options(file: &Path, options: &StrayOptions) -> Result<Self> {
         let controllers = BootstrapControllers::find(None, Some(file), None, &Settings::default())?;

@@ -15,7 +15,7 @@ use crate::image::Image;
 use crate::records::Record;
 use crate::refusal::{self, Refusal, invalid_request};
 use crate::rules::configs::MIN_INSYNC_REPLICAS;
-use crate::rules::maintenance::broker_reliability::{BrokerDoubt, BrokerDoubts, RequestMark};
+use crate::rules::maintenance::broker_reliability::{BrokerDoubts, RequestMark};
 use crate::rules::maintenance::demotion_report::DemotionReport;
 use crate::rules::maintenance::demotions::{DemotionState, Demotions};
 use crate::rules::maintenance::stop_check::{StopCheck, StopReport, is_broker, is_controller};
@@ -80,16 +80,6 @@ impl MaintenanceRequest {
     /// The nodes, each once.
     pub fn node_ids(&self) -> BTreeSet<BrokerId> {
         self.nodes.iter().copied().map(BrokerId).collect()
-    }
-
-    /// The result of the check that this request needs, if it needs one.
-    pub fn check_stop(
-        &self,
-        view: &ReadContext<'_>,
-        liveness: &NodeLiveness,
-    ) -> Option<StopReport> {
-        let doubts = liveness.unresponsive.iter().map(|id| (BrokerId(*id), BrokerDoubt::Silent));
-        self.stop_report(view, &doubts.collect(), liveness.now, false)
     }
 
     /// Whether this request needs a check. A conditional demotion that is repeated has passed it already.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::admin::backup::{RecordHolder, RecordsToSave, RestorePlan, RestoreSelection};
 use crate::api::yakt_only::RestoreTopic;
 use crate::describe::{ChangeDescription, diff_states, diff_states_of_one_log};
-use crate::ids::{self, BrokerId, Millis, base64};
+use crate::ids::{BrokerId, Millis, base64};
 use crate::image::Image;
 use crate::text_escaping::escape_line;
 use crate::text_phrases::{count_text, nodes_text};

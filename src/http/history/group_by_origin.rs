@@ -10,7 +10,7 @@ use super::event_summary::PartitionEffects;
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin, change_author};
 use crate::describe;
 use crate::describe::resource_names::NameSource;
-use crate::describe::{ChangeDescription, PreviousState, ResourceNames};
+use crate::describe::{ChangeDescription, PreviousState};
 use crate::feed::record_origin::LoggedBatch;
 use crate::ids::{BrokerId, Offset};
 use crate::image::Image;
@@ -177,11 +177,6 @@ pub(super) fn describe_by_origin(
         }
     }
     Ok(has_unknown_names)
-}
-
-/// The entries of a batch, in the format of `/v1/audit`.
-pub fn audit_entries(logged_batch: &LoggedBatch, names: &ResourceNames) -> Result<Vec<Value>> {
-    matching_audit_entries(logged_batch, names, &ChangeFilter::default(), None)
 }
 
 /// Works like `audit_entries`, but with a filter, and with old values if the state before the batch is given.

@@ -19,7 +19,7 @@ use crate::text_normalization::trim;
 use crate::time_and_random::utc;
 
 /// No log is this long. Larger numbers are times in milliseconds.
-const OFFSET_MAX: Offset = 100_000_000_000;
+pub(crate) const OFFSET_MAX: Offset = 100_000_000_000;
 /// The Unix times from 2001 to 2286, which can be offsets as well.
 pub(crate) const UNIX_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 /// No KRaft cluster is older than this Unix time, in 2020.
@@ -49,11 +49,6 @@ impl From<Stamp> for MomentJson {
     fn from(Stamp { offset, time }: Stamp) -> Self {
         Self { offset, time }
     }
-}
-
-/// Parses an offset or a time, for a log that may have any length.
-pub fn parse_offset_or_time(text: &str, now: Millis) -> Option<OffsetOrTime> {
-    OffsetOrTime::parse(text, now, OFFSET_MAX).ok().map(|(position, _)| position)
 }
 
 /// Whether the text names the current state. As a time it could name an earlier one, because the log has the leader's times.
@@ -207,6 +202,7 @@ pub(crate) async fn get_time(
 mod tests {
     use super::OffsetOrTime::{Offset, Time};
     use super::*;
+    use crate::http::parse_offset_or_time;
 
     #[test]
     fn number_is_offset_unless_far_beyond_log_end() {

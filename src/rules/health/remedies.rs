@@ -3,7 +3,6 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::NAMED_MAX;
 use super::remedy_actions::{ActionRisk, RemedyAction};
 use crate::ids::BrokerId;
 use crate::text_escaping::escape_line;

@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 use super::broker_reliability::{BrokerDoubt, BrokerDoubts};
 use super::min_isr_lookup::MinIsrLookup;
 use super::stop_effect::{PartitionOutcome, StoppedBrokers};
-use crate::ids::{ApiKey, BrokerId, Millis, QuorumView, Voter, listed};
+use crate::ids::{ApiKey, BrokerId, Millis, QuorumView, Voter};
 use crate::image::{Image, PartitionCursor, PartitionView};
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};

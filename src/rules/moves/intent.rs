@@ -18,11 +18,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::ids::{BrokerEpoch, BrokerId, ConfigResource, TopicId};
+use crate::ids::{BrokerEpoch, BrokerId, TopicId};
 use crate::image::{Image, TopicView};
 use crate::records::Record;
-use crate::rules::stored_features::{StoredFeature, StoredState};
+use crate::rules::stored_features::StoredState;
 use crate::text_normalization::list;
+
+pub use crate::released::functions::is_managed_key;
 
 pub(crate) const DECOMMISSION: &str = "yakt.decommission";
 pub(crate) const EPOCHS: &str = "yakt.decommission.epochs";
@@ -244,12 +246,6 @@ pub(super) fn is_removed(image: &Image, broker: BrokerId) -> bool {
 
 fn current_epoch(image: &Image, broker: BrokerId) -> BrokerEpoch {
     image.broker(broker).map_or(NOT_REGISTERED, |broker| broker.epoch)
-}
-
-/// Whether only the controller may change this key. Otherwise AlterConfigs on the cluster would suffice to move
-/// partitions, for which Kafka requires Alter.
-pub fn is_managed_key(resource: &ConfigResource, key: &str) -> bool {
-    StoredFeature::of(resource, key) == Some(StoredFeature::Moves)
 }
 
 fn parse_epoch(entry: &str) -> Option<(BrokerId, BrokerEpoch)> {

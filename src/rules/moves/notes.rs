@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::report::{MoveState, size_text};
 use super::{MoveContext, throttles};
-use crate::ids::{BrokerId, listed};
+use crate::ids::BrokerId;
 use crate::rules::new_partitions::has_uncordoned_dirs;
 use crate::text_phrases::{count_text, first_ids};
 
