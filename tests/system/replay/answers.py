@@ -41,6 +41,8 @@ def parse(text: str, content_type: str = "") -> Any:
 def normalize(value: Any, names: Mapping[str, str], key: str = "") -> Any:
     """Replaces what differs between two runs. `names` has a name for each address, path and id that is known."""
     if isinstance(value, dict):
+        if key == "causes":
+            return dict.fromkeys(value, "<sentence>")
         is_remedy = "is_fallback" in value
         value = value | {"text": "<sentence>"} if is_remedy else value
         return {normalize(str(name), names): normalize(it, names, str(name)) for name, it in value.items()}
