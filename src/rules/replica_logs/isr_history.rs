@@ -440,8 +440,12 @@ mod tests {
         let end = image.end_offset();
         let changes = [(end - 1, 1, true), (end, NO_LEADER_CHANGE, true), (end + 1, 1, false)];
         for (offset, leader, is_kept) in changes {
-            let change =
-                PartitionChangeRecord { topic_id: topic_id("a"), leader, ..Default::default() };
+            let change = PartitionChangeRecord {
+                topic_id: topic_id("a"),
+                partition_id: 0,
+                leader,
+                ..Default::default()
+            };
             history.add_record(&change.into(), Stamp { offset, time: 0 });
             assert_eq!(!history.is_empty(), is_kept, "at offset {offset}");
         }
