@@ -1,6 +1,8 @@
 //! DescribeDelegationToken (41): the tokens that the caller may see, as in a broker's response
 //! (`KafkaApis.handleDescribeTokensRequest`, `DelegationTokenManager.filterToken`, 4.3.1).
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
@@ -41,12 +43,12 @@ fn visible_tokens(
         let name = |owner: &kafka_protocol::messages::describe_delegation_token_request::DescribeDelegationTokenOwner| {
             format!("{}:{}", owner.principal_type, owner.principal_name)
         };
-        owners.iter().map(name).collect::<Vec<_>>()
+        owners.iter().map(name).collect::<BTreeSet<_>>()
     });
     let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeDelegationToken);
     let is_requested = |token: &DelegationTokenRecord| {
-        let matches_owner = |owner: &String| is_shown_to(token, owner);
-        owners.as_ref().is_none_or(|owners| owners.iter().any(matches_owner))
+        let mut principals = delegation_tokens::named_principals(token);
+        owners.as_ref().is_none_or(|owners| principals.any(|name| owners.contains(name)))
     };
     let is_visible = |token: &DelegationTokenRecord| {
         is_shown_to(token, &view.caller.principal)
@@ -149,6 +151,7 @@ mod tests {
             assert_eq!(visible_ids("User:a", None), Ok("1".to_owned()));
             assert_eq!(visible_ids("User:b", None), Ok("12".to_owned()));
             assert_eq!(visible_ids("User:b", Some(&["c"])), Ok("2".to_owned()));
+            assert_eq!(visible_ids("User:b", Some(&["z", "c", "a", "c"])), Ok("12".to_owned()));
             assert_eq!(visible_ids("User:b", Some(&[])), Ok(String::new()));
             assert_eq!(visible_ids("User:asked-for-2", None), Ok("2".to_owned()));
             assert_eq!(visible_ids("User:b", Some(&["asked-for-1"])), Ok("1".to_owned()));

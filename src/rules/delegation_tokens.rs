@@ -103,7 +103,12 @@ fn is_renewer(token: &DelegationTokenRecord, principal: &str) -> bool {
 /// Whether this principal may see the token without further permissions: its renewers, and the one who
 /// requested it (`TokenInformation.ownerOrRenewer`, 4.4.0).
 pub fn is_shown_to(token: &DelegationTokenRecord, principal: &str) -> bool {
-    is_renewer(token, principal) || token.requester == principal
+    named_principals(token).any(|name| name == principal)
+}
+
+/// The owner, the requester and the renewers.
+pub(crate) fn named_principals(token: &DelegationTokenRecord) -> impl Iterator<Item = &String> {
+    [&token.owner, &token.requester].into_iter().chain(&token.renewers)
 }
 
 /// The record that deletes a token.
