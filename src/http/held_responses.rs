@@ -10,12 +10,13 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use tokio::sync::Notify;
 
+use super::response::CHUNK_BYTES;
 use crate::locks::lock;
 
 /// The limit for all listeners together. A single larger response is still sent.
 const HELD_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// Pieces up to this size are not counted, so a response that is written as the client reads is never cut off.
-const UNCOUNTED_BYTES_MAX: usize = 64 * 1024;
+/// Pieces up to this size are not counted. Most responses that are written as the client reads have no larger ones.
+const UNCOUNTED_BYTES_MAX: usize = CHUNK_BYTES;
 
 pub(super) static HELD_RESPONSES: HeldResponses = HeldResponses::new(HELD_BYTES_MAX);
 

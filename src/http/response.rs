@@ -25,7 +25,7 @@ pub(super) const TIME: HeaderName = HeaderName::from_static("yakt-time");
 const FULL: HeaderName = HeaderName::from_static("yakt-full");
 
 /// The memory for a piece of a long response. A client that reads slowly holds one piece.
-const CHUNK_BYTES: usize = 16 * 1024;
+pub(super) const CHUNK_BYTES: usize = 16 * 1024;
 /// The memory for each further piece of the first [`LARGE_CHUNKS_MAX`] responses. Larger pieces halve the kernel's time.
 const LARGE_CHUNK_BYTES: usize = 64 * 1024;
 /// Most responses with large pieces at a time.
