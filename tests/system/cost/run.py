@@ -32,8 +32,8 @@ CERTAIN_FACTOR = 4
 # A subject gets as many clients as take about this much CPU time, within these limits.
 CLIENTS_CPU_MS, CLIENTS_MIN, CLIENTS_MAX = 500, 10, 300
 WAITING_CLIENTS = 1_000
-# Clients that do not read are multiplied while the last number could exceed the bound, and they take less CPU time.
-SLOW_CLIENTS, SLOW_CLIENTS_CPU_MS = [10, 100, 1_000, 10_000], 1_200
+# Clients that do not read are multiplied up to these numbers, while they could exceed the bound and take less CPU time.
+HTTP_CLIENTS_MAX, KAFKA_CLIENTS_MAX, SLOW_CLIENTS_CPU_MS = 10_000, 5_000, 1_200
 # The buffers of the kernel take a smaller response.
 SLOW_RESPONSE_BYTES_MIN = 64 << 10
 EXCEPTIONS = Path(__file__).with_name("exceptions.ini")
@@ -181,7 +181,11 @@ class Search:
 
         def with_clients(count: int, behaviour: str) -> Trial:
             return Trial(
-                single.subject, single.case, Size(elements, 10, count), Size(elements, 10, count // 10), behaviour
+                single.subject,
+                single.case,
+                Size(elements, 10, count),
+                Size(elements, 10, max(count // 10, 1)),
+                behaviour,
             )
 
         cost = self.measure(single, Size(elements, 10), needs_new_process=False)
@@ -193,13 +197,20 @@ class Search:
             self.run_trial(with_clients(count, "different requests"))
         if cost.response_bytes < SLOW_RESPONSE_BYTES_MIN:
             return
-        previous_mb = 0.0
-        for count in SLOW_CLIENTS:
+        # The node shares its open files among the kinds of connection, and closes idle ones beyond a share.
+        files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+        clients_max = (
+            min(files_max // 2, HTTP_CLIENTS_MAX)
+            if single.case.protocol.is_http
+            else min(files_max // 4, KAFKA_CLIENTS_MAX)
+        )
+        slow_clients, previous_mb = [max(clients_max // divisor, 1) for divisor in (1_000, 100, 10, 1)], 0.0
+        for count in slow_clients:
             self.clusters[10].prepare(needs_new_process=True)
             cost = self.run_trial(dataclasses.replace(with_clients(count, "not reading"), adapt=stop_reading))
             if cost is None or cost.cpu_ms > SLOW_CLIENTS_CPU_MS:
                 break
-            if (cost.memory_mb - previous_mb) / count * SLOW_CLIENTS[-1] < BOUNDS["memory"]:
+            if (cost.memory_mb - previous_mb) / count * clients_max < BOUNDS["memory"]:
                 break
             previous_mb = cost.memory_mb
 
