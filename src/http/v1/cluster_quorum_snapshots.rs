@@ -34,6 +34,8 @@ use crate::refusal;
 
 /// Bytes of a snapshot to read at a time. Each download holds that much while its client reads.
 const CHUNK_BYTES: usize = 256 << 10;
+/// Most reads for downloads at a time. A chunk counts against the memory of responses only when its connection has it.
+const RUNNING_READS_MAX: usize = 8;
 
 /// The quorum.
 #[derive(Serialize, ToSchema)]
@@ -358,8 +360,7 @@ pub(crate) async fn download_snapshot(
 /// The end of the state in a snapshot. A client that loads the snapshot continues from there.
 async fn snapshot_end_stamp(snapshot: &Arc<Snapshot>) -> Result<Stamp, HttpError> {
     let file = Arc::clone(snapshot);
-    let read_task = spawn_blocking(move || file.head());
-    match read_task.await.map_err(anyhow::Error::from).flatten() {
+    match read_in_turn(move || file.head()).await.map_err(anyhow::Error::from).flatten() {
         Ok(head) => {
             Ok(Stamp { offset: snapshot.id().end_offset, time: head.last_contained_log_time })
         }
@@ -370,6 +371,15 @@ async fn snapshot_end_stamp(snapshot: &Arc<Snapshot>) -> Result<Stamp, HttpError
     }
 }
 
+/// Runs `read` on a blocking thread.
+async fn read_in_turn<T: Send + 'static>(
+    read: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, tokio::task::JoinError> {
+    static READS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(RUNNING_READS_MAX);
+    let _permit = READS.acquire().await;
+    spawn_blocking(read).await
+}
+
 fn find_snapshot(state: &PublishedState, id: SnapshotId) -> Option<&Arc<Snapshot>> {
     state.snapshots.iter().find(|snapshot| snapshot.id() == id)
 }
@@ -377,7 +387,7 @@ fn find_snapshot(state: &PublishedState, id: SnapshotId) -> Option<&Arc<Snapshot
 /// The file in chunks. Each is read on a blocking thread after the previous one was taken.
 fn stream_chunks(snapshot: Arc<Snapshot>) -> impl futures::Stream<Item = io::Result<Bytes>> {
     futures::stream::try_unfold((snapshot, 0), async |(snapshot, position)| {
-        let read_task = spawn_blocking(move || {
+        let read_task = read_in_turn(move || {
             let chunk = snapshot.read_at(position, CHUNK_BYTES);
             (snapshot, chunk)
         });
