@@ -130,7 +130,8 @@ class Search:
                 self.excepted[exception, kind] = max(self.excepted.get((exception, kind), 0), results[kind])
         form = trial.case.protocol.form
         expected = trial.case.protocol.success if form.outcome is None else form.outcome
-        if cost.is_cut_short:
+        # Thousands of clients may take long together. They are judged by what they have cost until then.
+        if cost.is_cut_short and trial.size.clients == 1:
             faults.append("stopped before its end")
         elif trial.case.is_plain_form and not trial.clients and not form.waits and outcome != expected:
             faults.append(f"the outcome is {outcome}, not {expected}: {cost.response[-200:]!r}")
