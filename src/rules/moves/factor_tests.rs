@@ -334,10 +334,12 @@ fn factor_request_stops_internal_topic_auto_expansion() {
 
 /// Trying all brokers for each partition first takes minutes in this cluster.
 #[test]
-fn factor_beyond_the_brokers_is_refused_before_any_placement() {
+fn factor_beyond_the_running_brokers_is_an_obstacle_before_any_placement() {
     let racks: Vec<_> = ["a", "b", "c"].into_iter().cycle().take(200).collect();
-    let mut op = Operation::with_racks(&racks, &[&[1][..]; 200]).request_factor(201);
+    let mut op = Operation::with_racks(&racks, &[&[1][..]; 200])
+        .edit_cluster(|cluster| cluster.with_fenced_brokers(&[200]))
+        .request_factor(200);
     op.run_round();
     let [(_, text)] = op.scheduler.factor_obstacles() else { panic!("one topic has an obstacle") };
-    assert!(text.ends_with("200 brokers can take replicas. Add or start a broker"), "{text}");
+    assert!(text.ends_with("199 brokers can take replicas. Add or start a broker"), "{text}");
 }

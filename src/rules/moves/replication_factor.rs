@@ -59,7 +59,7 @@ pub(super) fn plan_factor_changes(
             let replicas = if is_increase && count < min_isr {
                 Err(FactorObstacle::StopsWrites { count, min_isr })
             } else if is_increase && change.factor > reachable_factor(model, partition) {
-                // Placing a replica on each broker first would take hours for a mistyped factor in a large cluster.
+                // Placing a replica on each broker first would give the same result, but takes hours in a large cluster.
                 Err(FactorObstacle::TooFewBrokers)
             } else if is_increase {
                 add_replicas(model, &mut counts, &racks, partition, change)

@@ -55,7 +55,7 @@ fn filter_selects_the_entries_of_the_audit_trail_among_few_candidates() {
         ("key=1", 1, 1),
         ("topic=", all, 1),
         ("topic=*T11*", all, 11),
-        ("topic=t*7", TOPICS, 0),
+        ("topic=t*7", 0, 0),
         ("topic=u", 0, 0),
         ("action=broker", all, 1),
         ("q=T119", all, all),
