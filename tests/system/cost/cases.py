@@ -20,7 +20,7 @@ FILLINGS = {"distinct": 0, "missing": t.FIRST_MISSING_INDEX, "repeated": None}
 # The length of a text that passes the checks of names.
 NAME_LENGTH = 240
 HTTP_HEAD_BYTES, HTTP_BODY_BYTES = 32_000, 1_040_000
-# The connections of clients go to these, so no case changes them.
+# The controller connects to these ports, so no case changes them.
 ENDPOINT_FIELDS = ("port", "brokerPort")
 # All routes read these with the same code, so only one gets long texts for them.
 SHARED_PARAMETERS, SHARED_PARAMETERS_ROUTE = ("consistent", "at"), "GET /v1/cluster"
