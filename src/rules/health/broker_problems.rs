@@ -144,12 +144,12 @@ impl<'a> BrokerProblems<'a> {
         let mut moved_leaders = BTreeSet::new();
         let is_stand_in = |id: &BrokerId| is_stand_in(&self.evidence.cluster.view, *id);
         for link @ (leader, follower) in &missing.links {
-            if is_stand_in(leader) || is_stand_in(follower) {
-                stand_ins.extend([*leader, *follower].into_iter().filter(is_stand_in));
-            } else if faults.expired_certificates.contains(leader)
+            if faults.expired_certificates.contains(leader)
                 || faults.isolated_leaders.get(leader).is_some_and(|it| it.contains(follower))
             {
                 causes.insert(*leader);
+            } else if is_stand_in(leader) || is_stand_in(follower) {
+                stand_ins.extend([*leader, *follower].into_iter().filter(is_stand_in));
             } else if faults.dropped_followers.contains_key(follower)
                 || faults.without_metadata.contains(follower)
             {
