@@ -136,7 +136,7 @@ impl NodeBuilder {
         ready_sender: oneshot::Sender<NodeDescription>,
         stop_receiver: oneshot::Receiver<()>,
     ) -> Result<()> {
-        let (node, cluster_id) = self.start_node().await?;
+        let (node, cluster_id) = Box::pin(self.start_node()).await?;
         let serve = async {
             let readiness = async {
                 while !node.is_ready().await {
