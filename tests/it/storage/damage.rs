@@ -90,7 +90,8 @@ async fn create_two_snapshots(settings: Settings, topics: usize) -> Image {
 
 async fn assert_recovers_from_damage(label: &str, part: SnapshotPart, damage: fn(&Path)) {
     let directory = tempfile::tempdir().unwrap();
-    let image_before = create_two_snapshots(settings_with_history(directory.path()), 40).await;
+    let image_before =
+        Box::pin(create_two_snapshots(settings_with_history(directory.path()), 40)).await;
     let newest_file = snapshot_files(directory.path(), part).pop().unwrap();
     damage(&newest_file);
     let mut node = Node::start(settings_with_history(directory.path())).await;
@@ -137,7 +138,7 @@ async fn damaged_snapshot_falls_back_to_older_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damaged_snapshot_is_renamed() {
     let directory = tempfile::tempdir().unwrap();
-    create_two_snapshots(settings_with_history(directory.path()), 40).await;
+    Box::pin(create_two_snapshots(settings_with_history(directory.path()), 40)).await;
     let newest_file = snapshot_files(directory.path(), SnapshotPart::Checkpoint).pop().unwrap();
     flip_bit(&newest_file);
     let damaged_bytes = fs::read(&newest_file).unwrap();
@@ -151,7 +152,8 @@ async fn damaged_snapshot_is_renamed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_starts_from_log_without_snapshots() {
     let directory = tempfile::tempdir().unwrap();
-    let image_before = create_two_snapshots(settings_with_history(directory.path()), 40).await;
+    let image_before =
+        Box::pin(create_two_snapshots(settings_with_history(directory.path()), 40)).await;
     for path in snapshot_files(directory.path(), SnapshotPart::Checkpoint) {
         flip_bit(&path);
     }
