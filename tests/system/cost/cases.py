@@ -231,7 +231,10 @@ def kafka_cases(api: str, form: Form, cluster: Cluster) -> Iterator[Case]:
             changed = template
             for other_path in set(series_paths) - {series_path}:
                 changed = t.replace(changed, (*path, 0, *other_path), lambda series: t.with_index(series, 0))
-            yield kafka_list_case(f"only {t.path_text(series_path)}, ", protocol, changed, path, "distinct", cluster)
+            case = kafka_list_case(f"only {t.path_text(series_path)}, ", protocol, changed, path, "distinct", cluster)
+            # A limit on the work of a request can hide its growth at the larger sizes.
+            case.sizes = [Size(990, 10), *LIST_SIZES]
+            yield case
 
     for path, node in nodes:
         field = kafka_requests.field_at(protocol.schema, path)
