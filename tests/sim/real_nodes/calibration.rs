@@ -1,5 +1,6 @@
 //! Holds the simulated times to those that `scripts/suites/gray-failures` has measured with real processes and the real kernel.
 //! The measurements are read from the table in docs/reliability.md, and each case repeats the method of its row.
+//! That of a killed leader without another fault is read from benches/RESULTS.md.
 
 use std::time::Duration;
 
@@ -16,8 +17,22 @@ const LEADER: Scope = Scope::Node(Role::Leader);
 /// A simulated time may differ from the measured range by this part of it, and by this time: a simulated packet takes a millisecond.
 const TOLERANCE: (f64, f64) = (0.15, 0.015);
 
+/// The row of the benchmark, without the name of its statistic.
+const KILLED_LEADER: &str = "Three nodes, kill -9 of the leader to the next write";
+
+/// The benchmark's time for a killed leader, in seconds.
+fn benchmark_seconds(statistic: &str) -> f64 {
+    let start = format!("| {KILLED_LEADER}: {statistic}, ms | ");
+    let mut lines = include_str!("../../../benches/RESULTS.md").lines();
+    let cells = lines.find_map(|line| line.strip_prefix(&start)).expect(&start);
+    cells.split(' ').next().unwrap().parse::<f64>().unwrap() / 1_000.0
+}
+
 /// The shortest and the longest time in YAKt's column of this row, in seconds.
 fn measured_range(row: &str) -> (f64, f64) {
+    if row == KILLED_LEADER {
+        return (benchmark_seconds("p50"), benchmark_seconds("maximum"));
+    }
     let page = include_str!("../../../docs/reliability.md");
     let line = page.lines().find(|line| line.starts_with(&format!("| {row} |"))).expect(row);
     let cell = line.split('|').nth(3).unwrap();
@@ -96,7 +111,7 @@ fn assert_time_matches(row: &str, condition: Option<FaultKind>, fault: FaultKind
 #[test]
 #[ignore = "it is a long simulation"]
 fn killed_leader() {
-    assert_time_matches("`kill -9` of the leader", None, Kill);
+    assert_time_matches(KILLED_LEADER, None, Kill);
 }
 
 #[test]
