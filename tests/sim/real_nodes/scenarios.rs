@@ -6,24 +6,43 @@ pub(crate) mod quorum_access;
 mod steps;
 mod waiting;
 
+#[cfg(tokio_unstable)]
 mod acknowledged_writes;
+#[cfg(tokio_unstable)]
 mod bootstrap;
+#[cfg(tokio_unstable)]
 mod changed_directory_or_address;
+#[cfg(tokio_unstable)]
 mod clones;
+#[cfg(tokio_unstable)]
 mod crashed_leader;
+#[cfg(tokio_unstable)]
 mod formats;
+#[cfg(tokio_unstable)]
 mod handover;
+#[cfg(tokio_unstable)]
 mod leadership;
+#[cfg(tokio_unstable)]
 mod lost_majority_contact;
+#[cfg(tokio_unstable)]
 mod migrated_to_kafka;
+#[cfg(tokio_unstable)]
 mod observers;
+#[cfg(tokio_unstable)]
 mod recovery;
+#[cfg(tokio_unstable)]
 mod reused_directory_id;
+#[cfg(tokio_unstable)]
 mod slow_links;
+#[cfg(tokio_unstable)]
 mod snapshots;
+#[cfg(tokio_unstable)]
 mod two_logs;
+#[cfg(tokio_unstable)]
 mod unreached_leader;
+#[cfg(tokio_unstable)]
 mod voters;
+#[cfg(tokio_unstable)]
 mod wrong_clock;
 
 use std::time::Duration;

@@ -35,7 +35,6 @@ mod process;
 #[cfg(tokio_unstable)]
 mod regressions;
 mod safety;
-#[cfg(tokio_unstable)]
 pub(crate) mod scenarios;
 mod schedule;
 mod search;
