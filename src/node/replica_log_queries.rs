@@ -224,7 +224,7 @@ impl ReplicaLogQueries {
             logs
         });
         if let Ok(logs) = task.await {
-            // The controller keeps the older answers until it is told of these.
+            // The controller holds the previous answers in memory until it receives a change.
             self.publish_answers(logs, true);
         }
     }
