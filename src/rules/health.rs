@@ -77,7 +77,7 @@ pub(crate) use remedy_actions::RemedyAction;
 pub(crate) use voter_defaults::protective_defaults;
 
 /// Most objects that a problem names.
-pub const NAMED_MAX: usize = 10;
+pub const NAMED_MAX: usize = crate::text_phrases::NAMED_MAX;
 
 /// How bad a problem is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -9,12 +9,11 @@ use crate::ids::ConfigKind;
 use crate::image::{BrokerRegistration, Image};
 use crate::rules::config_keys::{TOPIC, find};
 use crate::rules::configs::values::parse;
+use crate::text_phrases::first_few;
 
 /// The only topic key with values that 3.9 accepts and with which later brokers do not start (`LogConfig.fromProps`,
 /// 4.1 to 4.4). They ignore the keys that 4.0 removed, and duplicates in lists.
 const SEGMENT_BYTES: &str = "segment.bytes";
-/// Most topics that a warning names.
-const NAMED_MAX: usize = 10;
 
 /// Whether a registered broker runs Kafka 3.9. Fenced brokers count, because they can start again.
 pub fn has_any_3_9_broker(image: &Image) -> bool {
@@ -56,10 +55,7 @@ pub fn may_block_upgrade(image: &Image) -> bool {
 /// A warning about these topics, as a sentence without its full stop.
 pub fn upgrade_warning(image: &Image) -> Option<String> {
     let topics = topics_blocking_upgrade(image);
-    let mut names = topics.iter().copied().take(NAMED_MAX).collect::<Vec<_>>().join(", ");
-    if topics.len() > NAMED_MAX {
-        names = format!("{names} and {} more", topics.len() - NAMED_MAX);
-    }
+    let names = first_few(topics.iter().map(|name| (*name).to_owned()));
     (!topics.is_empty()).then(|| {
         format!(
             "brokers of Kafka 4.1 and later do not start with a topic whose segment.bytes is below 1048576. Before you \

@@ -13,11 +13,8 @@ use crate::image::{Partition, PartitionView};
 use crate::rules::DecisionContext;
 use crate::rules::leader_eligibility::LeaderEligibility;
 use crate::rules::partition_change::PartitionChange;
-use crate::text_phrases::nodes_text;
+use crate::text_phrases::first_ids;
 use crate::time_and_random::time_left_text;
-
-/// Most brokers that a sentence names.
-const NAMED_MAX: usize = 10;
 
 /// What an election waits for. Those that need an operator most come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -123,9 +120,8 @@ impl PendingElection {
     /// Sentences about partitions with this wait. `subject` names `count` of them.
     pub(crate) fn text(&self, subject: &str, count: usize) -> String {
         let (waits, gets) = if count == 1 { ("waits", "gets") } else { ("wait", "get") };
-        let (shown, others) = self.named.split_at(self.named.len().min(NAMED_MAX));
-        let mut brokers = nodes_text("broker", shown);
-        brokers.extend((!others.is_empty()).then(|| format!(" and {} more", others.len())));
+        let noun = if self.named.len() == 1 { "broker" } else { "brokers" };
+        let brokers = format!("{noun} {}", first_ids(self.named.iter().copied()));
         let logs = if self.named.len() == 1 { "log" } else { "logs" };
         let limit = format!("at most {} more", time_left_text(self.remaining_ms.unwrap_or(0)));
         let unlimited = "or for your decision, without a time limit";
