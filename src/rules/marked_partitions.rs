@@ -27,8 +27,9 @@ Otherwise do this after the migration:
 mark, and Kafka could then elect the empty replica.
   2. Restart the other brokers with marked replicas, and start all remaining brokers of these partitions.
   3. If a partition gets no leader, choose its replica with the most records. Stop the brokers that come before it in \
-the list of replicas, run kafka-leader-election.sh --election-type unclean, and start them again. This loses any record \
-that the chosen replica lacks. Skip the partition if that replica is on a broker of step 1.
+the list of replicas, run kafka-leader-election.sh --election-type unclean with the --topic and --partition of this \
+partition only, and start them again. This loses any record that the chosen replica lacks. Skip the partition if that \
+replica is on a broker of step 1.
   4. Start the brokers of step 1, which ends their marks. If a skipped partition gets no leader, request a \
 preferred election. Only if that fails, repeat step 3.
 The commands are under \"Migrate back during an outage\" in docs/migrate.md";
