@@ -82,6 +82,7 @@ use apply::leader_barrier::{Leadership, QuorumEventSender};
 use apply::proposer::Proposer;
 use apply::state_machine::StateMachine;
 use comparison::quorum_clock::QuorumClock;
+pub(crate) use encoding::peer_messages::request_version;
 pub use fault_handler::FaultHandler;
 use latencies::Latencies;
 use leadership::driver::LeadershipDriver;
@@ -108,6 +109,8 @@ pub(crate) use peers::former_addresses::{
 use peers::forward_to_leader::Forwarder;
 use peers::hard_states_file::PeerHardStatesFile;
 use publisher::Publisher;
+
+pub use crate::released::request_functions::ask_at;
 
 /// Time limit to close a store with a fault. After that the process ends anyway.
 const FAULT_CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -153,25 +156,8 @@ struct RunningState {
     tasks: Vec<JoinHandle<()>>,
 }
 
-/// Sends a frame with this private key to the node at this address, and returns the body of the response. For
-/// processes that are not a member of the quorum.
-pub async fn ask_at(
-    security: &ConnectionSecurity,
-    server: &(String, u16),
-    key: i16,
-    body: &[u8],
-) -> Result<Bytes> {
-    send_versioned_request(
-        security,
-        server,
-        key,
-        encoding::peer_messages::request_version(key),
-        body,
-    )
-    .await
-}
-
-/// Works like `ask_at`, but in this version.
+/// Sends a frame with this private key and version to the node at this address, and returns the body of the response.
+/// For processes that are not a member of the quorum.
 pub(crate) async fn send_versioned_request(
     security: &ConnectionSecurity,
     server: &(String, u16),

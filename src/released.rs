@@ -8,3 +8,5 @@ pub(crate) mod log_answers;
 pub(crate) mod paths;
 pub mod records;
 pub(crate) mod record_functions;
+pub(crate) mod request_functions;
+pub(crate) mod rule_functions;

@@ -64,6 +64,7 @@ use crate::ids::Endpoint;
 use crate::security::ConnectionSecurity;
 use crate::sockets::open_files::OpenFileBudget;
 
+pub use crate::released::request_functions::start;
 pub(crate) use auto_create_missing_topics::BrokerSettingsSource;
 use connection_limits::ConnectionLimits;
 pub use context::WireContext;
@@ -78,16 +79,8 @@ pub async fn bind(listeners: &[Endpoint]) -> anyhow::Result<Vec<BoundListener>> 
     Ok(bound_listeners)
 }
 
-/// Serves the listeners until [`KafkaListeners::stop`].
-pub fn start(
-    listeners: Vec<BoundListener>,
-    context: WireContext,
-    security: ConnectionSecurity,
-) -> anyhow::Result<KafkaListeners> {
-    start_with_broker_settings(listeners, context, security, None)
-}
-
-/// Works like [`start`]. With `broker_settings`, the brokers decide on the automatic creation of topics.
+/// Serves the listeners until [`KafkaListeners::stop`]. With `broker_settings`, the brokers decide on the automatic
+/// creation of topics.
 pub(crate) fn start_with_broker_settings(
     listeners: Vec<BoundListener>,
     context: WireContext,

@@ -48,6 +48,8 @@ use crate::rules::policy::PolicyCache;
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, Ticks};
 
+pub use crate::released::request_functions::health_of;
+
 /// The tagged field of DescribeQuorum requests and responses. Kafka's own tags are small numbers.
 pub const HEALTH_TAG: i32 = 20_100;
 /// Version of DescribeQuorum that carries it.
@@ -505,11 +507,6 @@ fn decode_health(mut body: Bytes) -> Option<HealthAnswer> {
     HealthAnswer::from_response(
         &DescribeQuorumResponse::decode(&mut body, DESCRIBE_QUORUM_VERSION).ok()?,
     )
-}
-
-/// The health in a DescribeQuorum response. `None`: the node runs an older release.
-pub fn health_of(response: &DescribeQuorumResponse) -> Option<ClusterHealth> {
-    HealthAnswer::from_response(response).map(|answer| answer.assessment.health)
 }
 
 #[cfg(test)]

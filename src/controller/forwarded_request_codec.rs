@@ -14,7 +14,7 @@
 //! result, then the response body of that API and version. The body is missing where the leader would have
 //! closed the client's connection.
 //!
-//! A [`YaktRequest`] or an operation ([`CHANGE_KEY`]) and its response are JSON. In version 0 a controller sends it for the
+//! A `YaktRequest` or an operation ([`CHANGE_KEY`]) and its response are JSON. In version 0 a controller sends it for the
 //! caller that the JSON names. In [`COMMAND_VERSION`] a command sends it, and the caller is the user of the connection. Older
 //! releases ignore the version, and accept both from controllers and principals with ClusterAction only.
 
@@ -26,7 +26,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::operation::Operation;
-use crate::api::yakt_only::{YaktRequest, YaktResponse};
+use crate::api::yakt_only::YaktResponse;
 use crate::api::{ApiResult, EncodedResponse};
 use crate::ids::{ApiKey, Offset};
 use crate::metrics::CloseReason;
@@ -36,6 +36,7 @@ use crate::text_normalization;
 
 #[doc(hidden)]
 pub use super::kafka_request::KafkaRequest;
+pub use crate::released::request_functions::put_change;
 
 /// The private API that carries Kafka requests.
 pub const CALL_KEY: i16 = 20_100;
@@ -43,12 +44,12 @@ pub const CALL_KEY: i16 = 20_100;
 pub const CHANGE_KEY: i16 = 20_101;
 /// The version of [`CHANGE_KEY`] in which commands send their own requests.
 pub const COMMAND_VERSION: i16 = 1;
-/// The message of every release for a [`YaktRequest`] that it does not know.
+/// The message of every release for a `YaktRequest` that it does not know.
 pub const UNKNOWN_REQUEST: &str =
     "The leader does not know this request: it runs an older version.";
 const NO_CLIENT_ID: u16 = u16::MAX;
 
-/// The JSON of a forwarded [`YaktRequest`].
+/// The JSON of a forwarded `YaktRequest`.
 #[derive(Serialize, Deserialize)]
 struct ForwardedChange<C> {
     cluster_id: String,
@@ -68,21 +69,12 @@ struct ForwardedChangeResult<R> {
     done: R,
 }
 
-/// Encodes a forwarded [`YaktRequest`].
-pub fn put_change(
-    cluster_id: &str,
-    caller: &Caller,
-    change: &YaktRequest,
-) -> Result<Bytes, Refusal> {
-    encode_change(cluster_id, caller, change)
-}
-
 /// An operation as a change for [`encode_change`].
 pub(crate) fn named_operation<O: Operation>(operation: &O) -> BTreeMap<&'static str, &O> {
     BTreeMap::from([(operation.name(), operation)])
 }
 
-/// Encodes a [`YaktRequest`] or a [`named_operation`].
+/// Encodes a `YaktRequest` or a [`named_operation`].
 pub(crate) fn encode_change(
     cluster_id: &str,
     caller: &Caller,
@@ -116,7 +108,7 @@ pub(super) fn decode_change<C: DeserializeOwned>(
         .then_some(Ok((change, caller)))
 }
 
-/// Encodes the response to a forwarded [`YaktRequest`].
+/// Encodes the response to a forwarded `YaktRequest`.
 pub(super) fn encode_result(
     result: Result<YaktResponse, Refusal>,
     offset: Offset,

@@ -89,18 +89,8 @@ impl FetchServer {
         self.observers.rows_at(epoch, (self.clock.ticks(), self.clock.now()))
     }
 
-    /// Answers a Fetch, possibly after a wait. `None` closes the connection. The future can be dropped at any
-    /// time.
-    pub async fn fetch(
-        &self,
-        request: &FetchRequest,
-        version: i16,
-        listener: &str,
-    ) -> Option<FetchResponse> {
-        Some(self.handle_fetch(request, version, listener).await?.0)
-    }
-
-    /// The response of [`Self::fetch`], and the error if it refuses the sender.
+    /// Answers a Fetch, possibly after a wait, and adds the error if the response refuses the sender. `None` closes the
+    /// connection. The future can be dropped at any time.
     pub(crate) async fn handle_fetch(
         &self,
         request: &FetchRequest,
@@ -215,17 +205,7 @@ impl FetchServer {
         (decision, error)
     }
 
-    /// Answers a FetchSnapshot; `None` closes the connection.
-    pub async fn fetch_snapshot(
-        &self,
-        request: &FetchSnapshotRequest,
-        version: i16,
-        listener: &str,
-    ) -> Option<FetchSnapshotResponse> {
-        Some(self.handle_fetch_snapshot(request, version, listener).await?.0)
-    }
-
-    /// The response of [`Self::fetch_snapshot`], and the error if it refuses the sender.
+    /// Answers a FetchSnapshot, and adds the error if the response refuses the sender. `None` closes the connection.
     pub(crate) async fn handle_fetch_snapshot(
         &self,
         request: &FetchSnapshotRequest,

@@ -34,6 +34,8 @@ use crate::ids::{BrokerId, Epoch, METADATA_TOPIC_ID, Offset, Uuid};
 use crate::text_normalization;
 use crate::time_and_random::Ticks;
 
+pub use crate::released::request_functions::fetch_decision as decide;
+
 /// Most bytes of records in an ordinary response beyond its first batch. Brokers ask for 1 MiB, older ones for 8. Only a few
 /// of those get more at a time, so that a thousand brokers that start together need an eighth of the memory.
 pub const FETCH_BYTES_MAX: usize = 1024 * 1024;
@@ -149,17 +151,8 @@ pub fn replica(request: &FetchRequest, version: i16) -> (BrokerId, Uuid) {
     (id, partition.map_or(Uuid::nil(), |partition| partition.replica_directory_id))
 }
 
-/// Decides a request on this state.
-pub fn decide(
-    request: &FetchRequest,
-    published_state: &PublishedState,
-    ctx: &FetchContext<'_>,
-) -> FetchDecision {
-    decide_fetch(request, published_state, ctx, None).0
-}
-
 /// The decision, and the error if its response refuses the sender. `copied_log_end.rs` describes the last argument.
-pub(super) fn decide_fetch(
+pub(crate) fn decide_fetch(
     request: &FetchRequest,
     published_state: &PublishedState,
     ctx: &FetchContext<'_>,

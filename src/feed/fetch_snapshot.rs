@@ -22,6 +22,8 @@ use super::snapshot_file::{Snapshot, SnapshotId};
 use crate::ids::METADATA_TOPIC;
 use crate::text_normalization;
 
+pub use crate::released::request_functions::fetch_snapshot_decision as decide;
+
 /// The decision about a FetchSnapshot.
 #[derive(Clone, Debug)]
 pub enum FetchSnapshotDecision {
@@ -45,17 +47,8 @@ pub enum FetchSnapshotDecision {
     Close,
 }
 
-/// Decides a request on this state.
-pub fn decide(
-    request: &FetchSnapshotRequest,
-    published_state: &PublishedState,
-    ctx: &FetchContext<'_>,
-) -> FetchSnapshotDecision {
-    decide_snapshot_fetch(request, published_state, ctx).0
-}
-
 /// The decision, and the error if its response refuses the sender.
-pub(super) fn decide_snapshot_fetch(
+pub(crate) fn decide_snapshot_fetch(
     request: &FetchSnapshotRequest,
     published_state: &PublishedState,
     ctx: &FetchContext<'_>,

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use serde_json::Value;
 
+use crate::admin::backup::{DeletedTopics, RestorePlan, RestoreSelection};
 use crate::admin::inspect::{
     ChangeQuery, ClusterStatus, Export, WatchEvent, export_with_warnings, status_with_details,
     status_with_details_over_http,
@@ -21,6 +22,7 @@ use crate::describe::{ChangeDescription, ResourceNames, describe_quorum_changes}
 use crate::feed::record_origin::LoggedBatch;
 use crate::http::{ChangeFilter, OFFSET_MAX, OffsetOrTime, matching_audit_entries};
 use crate::ids::{BrokerId, ConfigResource, Millis};
+use crate::image::Image;
 use crate::metrics::Metrics;
 use crate::records::control::ControlRecord;
 use crate::rules::ReadContext;
@@ -30,6 +32,7 @@ use crate::rules::maintenance::demotion_report::DemotionReport;
 use crate::rules::maintenance::stop_check::StopReport;
 use crate::rules::stored_features::StoredFeature;
 use crate::settings::Settings;
+use crate::settings::split_combined_mode::{NewNodeId, SplitConfig, split_with_first_start};
 use crate::time_and_random::Ticks;
 
 /// Whether only the controller may change this key. Otherwise AlterConfigs on the cluster would suffice to move
@@ -156,5 +159,27 @@ impl HttpClient {
             on_event,
         )
         .await
+    }
+}
+
+/// Splits the contents of a file.
+pub fn split(text: &[u8], new_id: NewNodeId) -> Result<SplitConfig> {
+    Ok(split_with_first_start(text, new_id)?.0)
+}
+
+impl RestorePlan {
+    /// Compares both states, without the log between them.
+    pub fn plan(
+        backup: &Image,
+        current_image: &Image,
+        selection: &RestoreSelection,
+    ) -> Result<Self> {
+        Self::from_backup(
+            backup,
+            current_image,
+            &DeletedTopics::default(),
+            selection,
+            current_image.last_time(),
+        )
     }
 }

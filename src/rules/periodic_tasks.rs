@@ -17,6 +17,8 @@ use crate::ids::BrokerId;
 use crate::image::{PartitionCursor, PartitionView};
 use crate::records::{NoOpRecord, Record};
 
+pub use crate::released::rule_functions::{elect_leaderless, elect_unclean};
+
 /// Most elections in one run of an election task (`maxElectionsPerImbalance`, 4.3.1).
 pub const ELECTIONS_PER_RUN_MAX: usize = 1_000;
 
@@ -63,15 +65,7 @@ pub fn fence_silent(ctx: &DecisionContext<'_>) -> Option<Decision<()>> {
 /// Elects leaders for partitions that have none but could have one. Kafka checks for them when a broker is
 /// unfenced (`ReplicationControlManager.handleBrokerUnfenced`, 4.4.0), in a single event. Here unfencing can
 /// be a [`BrokerChangePlan`] of many slices, and the leader may have failed between them. The response is
-/// where to continue, or `None` at the end.
-pub fn elect_leaderless(
-    ctx: &DecisionContext<'_>,
-    from: PartitionCursor,
-) -> Decision<Option<PartitionCursor>> {
-    elect_leaderless_with(ctx, &LeaderEligibility::of(ctx), from)
-}
-
-/// Works like `elect_leaderless`, but with this eligibility, which then tells whether an election waits until a time limit.
+/// where to continue, or `None` at the end. The eligibility then tells whether an election waits until a time limit.
 pub(crate) fn elect_leaderless_with(
     ctx: &DecisionContext<'_>,
     eligibility: &LeaderEligibility<'_>,
@@ -108,15 +102,7 @@ pub fn elect_preferred(
 }
 
 /// Holds unclean elections for partitions without a leader where the topic allows it. The response is where
-/// to continue, or `None` at the end.
-pub fn elect_unclean(
-    ctx: &DecisionContext<'_>,
-    from: PartitionCursor,
-) -> Decision<Option<PartitionCursor>> {
-    elect_unclean_with(ctx, &LeaderEligibility::of(ctx), from)
-}
-
-/// Runs [`elect_unclean`] with this eligibility, which then tells whether an election waits.
+/// to continue, or `None` at the end. The eligibility then tells whether an election waits.
 pub(crate) fn elect_unclean_with(
     ctx: &DecisionContext<'_>,
     eligibility: &LeaderEligibility<'_>,

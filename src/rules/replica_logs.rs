@@ -67,13 +67,6 @@ pub struct ReplicaLogs {
 }
 
 impl ReplicaLogs {
-    /// The queries that are due, by broker: for the running replicas of partitions with several replicas and no leader.
-    pub fn due_queries(&self, image: &Image, now: Ticks) -> BTreeMap<BrokerId, Vec<LogQuery>> {
-        let parts = self.due_queries_except(image, &BTreeSet::new(), now);
-        let unpack = |parts: Vec<_>| parts.into_iter().flat_map(PackedQueries::unpack).collect();
-        parts.into_iter().map(|(broker, parts)| (broker, unpack(parts))).collect()
-    }
-
     /// The queries that are due, without those for brokers that are being asked already. Each
     /// part fits into one request.
     pub(crate) fn due_queries_except(

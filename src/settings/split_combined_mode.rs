@@ -13,6 +13,8 @@ use crate::ids::{BrokerId, Endpoint};
 use crate::sockets::LOCALHOST;
 use crate::text_normalization::list;
 
+pub use crate::released::functions::split;
+
 /// The default difference between the id of the broker and that of the controller. It keeps the ids unique if
 /// the files of all nodes of a cluster are split separately.
 const BROKER_ID_OFFSET: i32 = 100;
@@ -70,11 +72,6 @@ pub(crate) enum FirstStart {
 
 /// Changed keys with their new value; `None` removes the key.
 type KeyReplacements = BTreeMap<&'static str, Option<String>>;
-
-/// Splits the contents of a file.
-pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
-    Ok(split_with_first_start(text, new_id)?.0)
-}
 
 /// Works like `split`, with the way in which a new cluster would start.
 pub(crate) fn split_with_first_start(

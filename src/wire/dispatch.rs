@@ -62,13 +62,8 @@ pub struct Dispatcher {
 }
 
 impl Dispatcher {
-    /// A dispatcher with these interfaces and a new memory budget.
-    pub fn new(context: WireContext, security: ConnectionSecurity) -> Self {
-        Self::with_broker_settings(context, security, None)
-    }
-
     /// Works like `new`, with a source of the brokers' settings for the automatic creation of topics.
-    pub(super) fn with_broker_settings(
+    pub(crate) fn with_broker_settings(
         context: WireContext,
         security: ConnectionSecurity,
         broker_settings: Option<Arc<dyn BrokerSettingsSource>>,

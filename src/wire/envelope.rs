@@ -24,6 +24,8 @@ use super::frame::{RequestFrameHeader, ResponseFrameHeader};
 use super::outcome::RequestOutcome;
 use super::pending_request::ResponseFormat;
 
+pub use crate::released::request_functions::put_envelope as put;
+
 /// Longest principal: two of Kafka's longest strings and the encoding around them. Unknown tagged fields
 /// could fill a longer one, and would need many times that memory when decoded.
 const PRINCIPAL_BYTES_MAX: usize = 66 * 1024;
@@ -132,23 +134,8 @@ pub fn error_reason(outcome: &RequestOutcome) -> Option<Refusal> {
     }
 }
 
-/// Appends the envelope's response with the embedded one.
-pub fn put(
-    inner_header: ResponseFrameHeader,
-    outcome: &RequestOutcome,
-    version: i16,
-    out: &mut BytesMut,
-) -> anyhow::Result<()> {
-    encode_versioned_response(
-        inner_header,
-        outcome,
-        &ResponseFormat::without_wrapper(inner_header, version),
-        out,
-    )
-}
-
 /// Works like `put`, also for a version that Kafka 4.0 has removed.
-pub(super) fn encode_versioned_response(
+pub(crate) fn encode_versioned_response(
     inner_header: ResponseFrameHeader,
     outcome: &RequestOutcome,
     format: &ResponseFormat,

@@ -95,7 +95,7 @@ pub(super) enum ShutdownPolicy {
 }
 
 /// The format of a response.
-pub(super) struct ResponseFormat {
+pub(crate) struct ResponseFormat {
     pub(super) header: ResponseFrameHeader,
     /// The version of the body.
     pub(super) version: i16,
@@ -354,7 +354,7 @@ impl From<WriteReply> for RequestStage {
 
 impl ResponseFormat {
     /// A format without anything around the body.
-    pub(super) fn without_wrapper(header: ResponseFrameHeader, version: i16) -> Self {
+    pub(crate) fn without_wrapper(header: ResponseFrameHeader, version: i16) -> Self {
         Self { header, version, removed_version: None, wrapper: ResponseWrapper::Plain }
     }
 

@@ -12,7 +12,7 @@ use tokio::sync::Semaphore;
 
 use crate::api::{AnyReadRequest, COUNTED_ITEMS_MAX, COUNTING_APIS};
 use crate::controller::kafka_request::KafkaRequest;
-use crate::controller::large_reads::{RUNNING_READS_MAX, SMALL_READ_ITEMS_MAX};
+use crate::controller::large_reads::SMALL_READ_ITEMS_MAX;
 use crate::controller::leader_router::is_health_request;
 use crate::feed::PublishedState;
 use crate::ids::ApiKey;
@@ -27,6 +27,8 @@ use super::memory_budget::MemoryBudget;
 use super::outcome::RequestOutcome;
 use super::pending_request::{RequestStage, ShutdownPolicy};
 use super::read_turns::{ReadLine, ReadLines, ReadSender, request_items};
+
+pub use crate::released::request_functions::{READ_AT_ONCE_PARTITIONS_MAX, READS_ASIDE_MAX};
 
 /// The first requests of clients. They wait for a cluster that is about to start.
 const BOOTSTRAP_APIS: [ApiKey; 2] = [ApiKey::Metadata, ApiKey::DescribeCluster];
@@ -43,13 +45,6 @@ const MEMORY_WAIT_PER_ITEM: Duration = Duration::from_micros(1);
 const COUNTING_ITEMS: usize = COUNTED_ITEMS_MAX / 20;
 
 const _: () = assert!(COUNTED_ITEMS_MAX > SMALL_READ_ITEMS_MAX);
-
-/// Responses that may contain more topics and partitions than this are created in the queue of the largest reads. Smaller
-/// ones never wait for that queue.
-pub const READ_AT_ONCE_PARTITIONS_MAX: usize = SMALL_READ_ITEMS_MAX;
-
-/// Most such responses that are created at a time.
-pub const READS_ASIDE_MAX: usize = RUNNING_READS_MAX;
 
 /// Answers the reads of all connections.
 pub struct ReadHandler {

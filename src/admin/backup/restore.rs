@@ -100,21 +100,6 @@ pub struct RecordHolder {
 }
 
 impl RestorePlan {
-    /// Compares both states, without the log between them.
-    pub fn plan(
-        backup: &Image,
-        current_image: &Image,
-        selection: &RestoreSelection,
-    ) -> Result<Self> {
-        Self::from_backup(
-            backup,
-            current_image,
-            &DeletedTopics::default(),
-            selection,
-            current_image.last_time(),
-        )
-    }
-
     /// Restores these topics, by name or id, as they were before their deletion.
     pub(crate) fn from_history(
         current_image: &Image,

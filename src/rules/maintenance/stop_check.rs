@@ -123,11 +123,6 @@ impl StopReport {
 }
 
 impl StopCheck<'_> {
-    /// The result. It reads all partitions of the brokers.
-    pub fn report(&self, view: &ReadContext<'_>) -> StopReport {
-        self.report_with_causes(view, &BrokerDoubts::new())
-    }
-
     /// Works like `report`, with the causes for which the unresponsive brokers count as stopped.
     pub(crate) fn report_with_causes(
         &self,
