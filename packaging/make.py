@@ -49,6 +49,9 @@ def build(rusts_name):
     flags = f"--remap-path-prefix={ROOT}=. --remap-path-prefix={home}=cargo"
     environment = dict(os.environ)
     environment[variable + "_RUSTFLAGS"] = flags
+    # mimalloc stores the time of its compilation, and the C compiler takes that time from this variable. The time of the
+    # commit would not do, because Cargo keeps the library that it has compiled for an earlier commit.
+    environment["SOURCE_DATE_EPOCH"] = "0"
     if rusts_name != os.uname().machine:
         environment.setdefault(variable + "_LINKER", f"{rusts_name}-linux-gnu-gcc")
     run("cargo", "build", "--profile", "dist", "--locked", "--bin", "yakt", "--target", target, cwd=ROOT, env=environment)
