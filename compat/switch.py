@@ -176,6 +176,9 @@ class FaultyMigrationCluster(MigrationCluster):
         follower.kill()
         for server in stopped:
             server.start(wait=False)
+        # The leader still responds while the others start, and take-over refuses voters that it cannot reach.
+        for server in stopped:
+            server.wait_up()
         until("the old ones have a leader", lambda: self.leader() and self.try_epoch_and_high_watermark())
         shutil.rmtree(self.directory_of(path), ignore_errors=True)
 
