@@ -12,6 +12,7 @@ import sys
 from harness import clients
 from harness.migration_cluster import MigrationCluster
 from harness.node import YAKT
+from harness.process import start_together
 from harness.progress import TIMEOUT_SECONDS, note, say, until
 from harness.stock import Server, parse_dump
 
@@ -174,11 +175,8 @@ class FaultyMigrationCluster(MigrationCluster):
         for server in stopped:
             server.kill()
         follower.kill()
-        for server in stopped:
-            server.start(wait=False)
         # The leader still responds while the others start, and take-over refuses voters that it cannot reach.
-        for server in stopped:
-            server.wait_up()
+        start_together(stopped)
         until("the old ones have a leader", lambda: self.leader() and self.try_epoch_and_high_watermark())
         shutil.rmtree(self.directory_of(path), ignore_errors=True)
 

@@ -5,6 +5,7 @@ import re
 from harness import clients
 from harness.metadata import Metadata
 from harness.observer import Watch
+from harness.process import start_together
 from harness.progress import note, say, until
 from harness.stock import StockCluster
 
@@ -100,10 +101,7 @@ def all_controllers_fall(cluster, verifier):
         server.kill()
     verifier.wait_for_progress()
     say("kill -9 of all controllers: records flow without them")
-    for server in cluster.controllers.values():
-        server.start(wait=False)
-    for server in cluster.controllers.values():
-        server.wait_up()
+    start_together(cluster.controllers.values())
     another_leads(cluster, before[0])
     after = cluster.epoch_and_high_watermark()
     again = cluster.read_log()

@@ -7,6 +7,7 @@ import urllib.error
 
 from harness import clients
 from harness.node import run_yakt
+from harness.process import start_together
 from harness.progress import note, say, until
 from harness.stock import StockCluster
 
@@ -21,10 +22,7 @@ class LostDisksCluster(StockCluster):
         self.fill("kept")
 
     def start_controllers(self) -> None:
-        for server in self.controllers.values():
-            server.start(wait=False)
-        for server in self.controllers.values():
-            server.wait_up()
+        start_together(self.controllers.values())
         self.wait_for_leader()
 
     def lose_disks(self) -> None:

@@ -19,6 +19,7 @@ from harness import clients
 from harness.cluster import free_address
 from harness.migration_cluster import MigrationCluster
 from harness.node import run_yakt
+from harness.process import start_together
 from harness.progress import note, say, until
 from harness.stock import COMPAT, JAVA, format_node
 
@@ -68,10 +69,7 @@ class OutageCluster(MigrationCluster):
             self.written[topic] += 100
 
     def start_brokers(self, *ids: int) -> None:
-        for id in ids:
-            self.brokers[id].start(wait=False)
-        for id in ids:
-            self.brokers[id].wait_up()
+        start_together([self.brokers[id] for id in ids])
 
     def partitions(self) -> dict[str, tuple[int, list[int]]]:
         """The leader and the ISR of each topic."""

@@ -15,6 +15,7 @@ from partition_requests import ACKS_ALL, EARLIEST, LATEST, NO_LEADER, Partition
 from harness import clients, network, observer, propagation
 from harness.metadata import Metadata
 from harness.namespaces import Net
+from harness.process import start_together
 from harness.progress import note, until
 from harness.stock import StockCluster, format_node
 
@@ -187,10 +188,7 @@ class Replicas:
 
     def start(self, *brokers: int) -> None:
         note(f"  start of brokers {brokers}")
-        for id in brokers:
-            self.cluster.brokers[id].start(wait=False)
-        for id in brokers:
-            self.cluster.brokers[id].wait_up()
+        start_together([self.cluster.brokers[id] for id in brokers])
         self.await_serving()
 
     def await_serving(self) -> None:

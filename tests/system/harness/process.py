@@ -5,7 +5,7 @@ import re
 import signal
 import subprocess
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
 from harness.progress import TIMEOUT_SECONDS, note, until
@@ -115,3 +115,11 @@ class Process:
             self.process.kill()
             self.process.wait()
         self.process = None
+
+
+def start_together(processes: Collection[Process]) -> None:
+    """Starts all before it waits for any, because a node can need the others to finish its start."""
+    for process in processes:
+        process.start(wait=False)
+    for process in processes:
+        process.wait_up()

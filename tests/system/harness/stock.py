@@ -20,7 +20,7 @@ from collections.abc import Mapping, Sequence
 from harness import frames, observer, propagation
 from harness.cluster import Cluster, free_address
 from harness.node import YAKT, Node, format_storage
-from harness.process import Process
+from harness.process import Process, start_together
 from harness.progress import TIMEOUT_SECONDS, until
 
 JAVA = os.environ["JAVA"].split()
@@ -179,10 +179,7 @@ class StockCluster(Cluster):
             else:
                 command = [*prefix, *JAVA, "-Xmx256m", "kafka.Kafka", path]
                 self.controllers[id] = Server(f"{self.name}-{id}", command, "Kafka Server started", os.environ)
-        for server in self.controllers.values():
-            server.start(wait=False)
-        for server in self.controllers.values():
-            server.wait_up()
+        start_together(self.controllers.values())
         self.wait_for_leader()
 
     def add_broker(self, id, wait=True, version=None, **more):
