@@ -73,16 +73,28 @@ class Crate:
             is_irrelevant = node in (None, False, "none") or (str(node).startswith("'") and node != "'static")
             return "" if is_irrelevant else str(node)
         if "id" in node and "path" in node:
-            alias = self.items.get(node["id"], {}).get("inner", {}).get("type_alias")
-            if alias and not alias["generics"]["params"]:
-                return self.text(alias["type"], generics)
-            arguments = self.text(node["args"], generics)
-            return self.type_name(node["id"]) + (f"<{arguments}>" if arguments else "")
+            return self.path_text(node, generics)
         if "generic" in node:
             return generics.get(node["generic"], node["generic"])
         parts = {key: self.text(value, generics) for key, value in node.items()}
         unnamed_keys = ("resolved_path", "primitive", "type", "args", "angle_bracketed", "trait", "trait_bound", "lifetime")
         return " ".join(part if key in unnamed_keys else f"{key}({part})" for key, part in parts.items() if part or key == "tuple")
+
+    def path_text(self, path: Json, generics: dict[str, str]) -> str:
+        """A named type with its arguments. An alias is replaced by the type that it stands for."""
+        name = self.type_name(path["id"])
+        given = (path["args"] or {}).get("angle_bracketed", {}).get("args", [])
+        type_arguments = [self.text(argument, generics) for argument in given if "type" in argument]
+        if alias := self.items.get(path["id"], {}).get("inner", {}).get("type_alias"):
+            parameters = [it for it in alias["generics"]["params"] if "type" in it["kind"]]
+            defaults = [self.text(it["kind"]["type"]["default"], {}) for it in parameters[len(type_arguments) :]]
+            return self.text(alias["type"], dict(zip([it["name"] for it in parameters], type_arguments + defaults, strict=True)))
+        # The JSON does not define the aliases of other crates. An import of this one changes what `Result` names in a whole file.
+        if name == "anyhow::Result":
+            value, error = [*type_arguments, "anyhow::Error"][:2]
+            return f"core::Result<{value}, {error}>"
+        arguments = self.text(path["args"], generics)
+        return f"{name}<{arguments}>" if arguments else name
 
     def signatures(self) -> dict[str, str]:
         """The type of everything that programs can use, by its path."""
