@@ -117,12 +117,8 @@ fn resource_results(
         match describe_result {
             Ok(entries) => {
                 let keys = resource.configuration_keys.as_deref().unwrap_or_default();
-                let is_requested = |entry: &DescribedConfig| {
-                    keys.is_empty() || keys.iter().any(|key| **key == *entry.name)
-                };
-                let requested_entries = entries.into_iter().filter(is_requested);
-                let configs =
-                    requested_entries.map(|entry| config_result(entry, request.include_synonyms));
+                let entries = requested_entries(entries, keys).into_iter();
+                let configs = entries.map(|entry| config_result(entry, request.include_synonyms));
                 result.with_configs(configs.collect())
             }
             // Without a message the field is empty, not null.
@@ -131,6 +127,21 @@ fn resource_results(
                 .with_error_message(Some(message(&refusal).unwrap_or_default())),
         }
     })
+}
+
+/// The entries that `keys` names, or all if it is empty. `keys` is read only once, because a request can have
+/// millions of them.
+fn requested_entries(mut entries: Vec<DescribedConfig>, keys: &[StrBytes]) -> Vec<DescribedConfig> {
+    if keys.is_empty() {
+        return entries;
+    }
+    let existing_names: BTreeSet<&str> = entries.iter().map(|entry| entry.name.as_str()).collect();
+    let mut requested_names = BTreeSet::new();
+    for key in keys.iter().map(StrBytes::as_str).filter(|key| existing_names.contains(*key)) {
+        requested_names.insert(key);
+    }
+    entries.retain(|entry| requested_names.contains(entry.name.as_str()));
+    entries
 }
 
 fn response_too_large() -> Refusal {

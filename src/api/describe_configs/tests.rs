@@ -86,6 +86,14 @@ fn topic_configs_are_described() {
 }
 
 #[test]
+fn requested_keys_are_described_once_in_the_order_of_names() {
+    let keys = ["segment.ms", "no.such.key", "flush.ms", "segment.ms", "cleanup.policy"];
+    let configs = describe_keys(2, "t", &keys).configs;
+    let names: Vec<&str> = configs.iter().map(|config| config.name.as_str()).collect();
+    assert_eq!(names, ["cleanup.policy", "flush.ms", "segment.ms"]);
+}
+
+#[test]
 fn local_node_configs_are_described() {
     let node = &NODE.0.to_string();
     assert_described_config(4, node, "node.id", "3000 4 [node.id=3000 4] ro");
