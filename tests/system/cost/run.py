@@ -27,7 +27,7 @@ BOUNDS = {"stall": 100, "growth": 15, "memory": 512}
 CPU_ALLOWANCE_MS, MEMORY_ALLOWANCE_MB = 200, 100
 # A cost beyond a bound is measured up to so many times in a new process, and the lowest result counts.
 MEASUREMENTS_MAX = 3
-# A result that exceeds a bound by this factor is not measured again.
+# A result of a new process that exceeds a bound by this factor is not measured again.
 CERTAIN_FACTOR = 4
 # A subject gets as many clients as take about this much CPU time, within these limits.
 CLIENTS_CPU_MS, CLIENTS_MIN, CLIENTS_MAX = 500, 10, 300
@@ -109,9 +109,11 @@ class Search:
         self.trial_count += 1
         bounds = {kind: self.bound(trial, kind) for kind in BOUNDS}
         cost, results = self.evaluate(trial, needs_new_process=False)
-        for _ in range(MEASUREMENTS_MAX - 1):
+        for repetitions in range(MEASUREMENTS_MAX - 1):
             excess = max(results[kind] / bounds[kind][0] for kind in BOUNDS)
-            if excess <= 1 or excess > CERTAIN_FACTOR or cost.is_cut_short:
+            # The first growth can compare unequal work: earlier cases may have built an index in only one of the clusters.
+            is_certain = repetitions > 0 and excess > CERTAIN_FACTOR
+            if excess <= 1 or is_certain or cost.is_cut_short:
                 break
             cost, repeated = self.evaluate(trial, needs_new_process=True)
             results = {kind: min(results[kind], repeated[kind]) for kind in BOUNDS}
