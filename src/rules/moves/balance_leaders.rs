@@ -18,8 +18,10 @@ pub(super) fn balance_leaders(model: &mut ClusterModel<'_>) {
     for topic in 0..model.topics.len() as u32 {
         balance_topic_leaders(model, &mut counts, topic);
     }
+    let mut index = TopicPartitionIndex::default();
     for _ in 0..PASSES_MAX {
-        if !balance_total_leaders(model, band, false) && !balance_total_leaders(model, band, true) {
+        let mut pass = |allow_relay| balance_total_leaders(model, &mut index, band, allow_relay);
+        if !pass(false) && !pass(true) {
             break;
         }
     }
@@ -126,9 +128,36 @@ fn move_leader(model: &mut ClusterModel<'_>, counts: &mut TopicSpread, partition
     model.set_preferred_leader(partition, to);
 }
 
+/// Finds the partitions that a broker has of one topic. A search of the whole topic for each broker would take time for
+/// brokers times partitions. The index stays valid, because no replica moves while leaders are balanced.
+#[derive(Default)]
+struct TopicPartitionIndex {
+    /// The partitions of each broker that was looked up, in ascending order.
+    partitions_by_broker: BTreeMap<u32, Vec<u32>>,
+}
+
+impl TopicPartitionIndex {
+    /// Like the broker's own list, the result can include partitions that the plan has moved away.
+    fn partitions(&mut self, model: &ClusterModel<'_>, broker: u32, topic: u32) -> &[u32] {
+        let partitions = self.partitions_by_broker.entry(broker).or_insert_with(|| {
+            let mut partitions = model.broker(broker).partitions.clone();
+            partitions.sort_unstable();
+            partitions
+        });
+        let range = &model.topics[topic as usize].partition_range;
+        let position = |limit: u32| partitions.partition_point(|partition| *partition < limit);
+        &partitions[position(range.start)..position(range.end)]
+    }
+}
+
 /// One pass for the sums. With `allow_relay`, a follower that leads enough takes a partition if it can pass another one on.
 /// Returns whether anything changed.
-fn balance_total_leaders(model: &mut ClusterModel<'_>, band: LoadBand, allow_relay: bool) -> bool {
+fn balance_total_leaders(
+    model: &mut ClusterModel<'_>,
+    index: &mut TopicPartitionIndex,
+    band: LoadBand,
+    allow_relay: bool,
+) -> bool {
     let mut has_changed = false;
     let mut cannot_relay = BTreeSet::new();
     for_each_candidate(model, Measure::Leaders, band, |model, partition, from| {
@@ -154,10 +183,11 @@ fn balance_total_leaders(model: &mut ClusterModel<'_>, band: LoadBand, allow_rel
                     if model.partition(other_partition).topic_index == topic { from } else { to };
                 Some((other_partition, find_new_leader(model, other_partition, to, source, limit)?))
             };
-            let relay_move = match only_topic {
-                Some(topic) => model.topics[topic as usize].partition_range.clone().find_map(relay),
-                None => model.broker(to).partitions.iter().copied().find_map(relay),
+            let candidates = match only_topic {
+                Some(topic) => index.partitions(model, to, topic),
+                None => &model.broker(to).partitions,
             };
+            let relay_move = candidates.iter().copied().find_map(relay);
             match relay_move {
                 Some(_) => step = Some((to, relay_move)),
                 None => _ = cannot_relay.insert((to, only_topic)),

@@ -83,6 +83,8 @@ pub(super) struct ClusterModel<'a> {
     broker_indexes: HashMap<BrokerId, u32, FxBuildHasher>,
     /// The number of racks with a destination.
     pub(super) rack_count: usize,
+    /// The number of destinations when the model was created.
+    destination_count: usize,
     ranking: Ranking,
 }
 
@@ -119,6 +121,7 @@ impl<'a> ClusterModel<'a> {
             ),
             broker_indexes: HashMap::default(),
             rack_count: 0,
+            destination_count: 0,
             ranking: Ranking::default(),
         };
         let mut racks = BTreeMap::new();
@@ -141,6 +144,7 @@ impl<'a> ClusterModel<'a> {
         let racks: BTreeSet<_> =
             model.destinations().map(|broker| model.broker(broker).rack_index).collect();
         model.rack_count = racks.len();
+        model.destination_count = model.destinations().count();
         model
     }
 
@@ -154,16 +158,16 @@ impl<'a> ClusterModel<'a> {
         let first_slot = self.replicas.len();
         let bytes = ctx.sizes.of_topic(view.id());
         let mut bytes_min = u64::MAX;
-        // A partition cannot have more replicas than there are brokers.
-        let factor = ctx
-            .intent
-            .requested_factor(view)
-            .map_or(0, |change| change.factor.min(self.brokers.len()));
+        let factor = ctx.intent.requested_factor(view).map_or(0, |change| change.factor);
         for partition in view.partitions() {
             let size = bytes(partition.index());
             let end = self.replicas.len() + factor;
             self.add_partition(partition, size, is_movable(partition));
-            self.replicas.resize(end.max(self.replicas.len()), FREE_SLOT);
+            let needs_free_slots = end > self.replicas.len()
+                && factor <= self.reachable_factor(self.partitions.len() as u32 - 1);
+            if needs_free_slots {
+                self.replicas.resize(end, FREE_SLOT);
+            }
             bytes_min = bytes_min.min(size);
         }
         let partitions = first_partition..self.partitions.len() as u32;
@@ -324,6 +328,13 @@ impl<'a> ClusterModel<'a> {
         (0..self.brokers.len() as u32).filter(|broker| self.broker(*broker).can_accept_replicas)
     }
 
+    /// The number of replicas that a partition has if it keeps its own, and every destination has one.
+    pub(super) fn reachable_factor(&self, partition: u32) -> usize {
+        let replicas = self.replicas(partition).iter();
+        self.destination_count
+            + replicas.filter(|replica| !self.broker(**replica).can_accept_replicas).count()
+    }
+
     /// The mean size of a partition.
     pub(super) fn mean_partition_bytes(&self) -> u64 {
         let sum = self
@@ -405,7 +416,7 @@ impl<'a> ClusterModel<'a> {
         self.shift_loads(self.replicas[slot], broker, [0, 0, 1]);
     }
 
-    /// Gives a partition other replicas: fewer, or at most as many as the requested replication factor of its topic.
+    /// Gives a partition other replicas: fewer, or the requested replication factor of its topic if that is reachable.
     pub(super) fn set_replicas(&mut self, partition: u32, replicas: &[u32]) {
         let old_replicas = self.replicas(partition).to_vec();
         let bytes = self.partition(partition).size_bytes;

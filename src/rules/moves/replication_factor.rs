@@ -39,11 +39,6 @@ pub(super) fn plan_factor_changes(
     let mut obstacles = Vec::new();
     let racks = permanent_brokers(ctx, model);
     model.rank_destinations(Measure::Replicas, 0);
-    let destination_count = model.destinations().count();
-    let reachable_factor = |model: &ClusterModel<'_>, partition| {
-        let replicas = model.replicas(partition).iter();
-        destination_count + replicas.filter(|it| !model.broker(**it).can_accept_replicas).count()
-    };
     for topic in 0..model.topics.len() as u32 {
         let view = model.topics[topic as usize].topic_view;
         let Some(change) = ctx.intent.requested_factor(view) else { continue };
@@ -58,7 +53,7 @@ pub(super) fn plan_factor_changes(
             let is_increase = count < change.factor;
             let replicas = if is_increase && count < min_isr {
                 Err(FactorObstacle::StopsWrites { count, min_isr })
-            } else if is_increase && change.factor > reachable_factor(model, partition) {
+            } else if is_increase && change.factor > model.reachable_factor(partition) {
                 // Placing a replica on each broker first would give the same result, but takes hours in a large cluster.
                 Err(FactorObstacle::TooFewBrokers)
             } else if is_increase {
