@@ -28,6 +28,7 @@ use change_group::ChangeGroup;
 pub use previous_state::PreviousState;
 use resource_name_format::config_key;
 pub use resource_names::ResourceNames;
+pub(crate) use state_diff::for_each_difference;
 pub use state_diff::{diff_states, diff_states_of_one_log};
 pub(crate) use stored_state::{ChangeAuthor, is_bookkeeping};
 

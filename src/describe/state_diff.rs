@@ -29,7 +29,11 @@ const VALUES_MAX: usize = 100;
 /// and voters, nodes, topics by name, configurations, quotas, ACLs.
 pub fn diff_states(from: &Image, to: &Image) -> Vec<ChangeDescription> {
     let (from, to) = (from.visible(), to.visible());
-    describe_diff(from, to, &all_partitions(from, to), &|_| true)
+    let mut changes = Vec::new();
+    describe_diff(from, to, &all_partitions(from, to), &|_| true, &mut |change| {
+        changes.push(change)
+    });
+    changes
 }
 
 /// Works like `diff_states`, but for two states of one log, in either order. The time that this takes grows with the number of
@@ -39,9 +43,25 @@ pub fn diff_states_of_one_log(
     to: &Image,
     action_filter: ActionFilter<'_>,
 ) -> Vec<ChangeDescription> {
-    let (from, to) = (from.visible(), to.visible());
-    describe_diff(from, to, &changed_partitions(from, to), action_filter)
+    let mut changes = Vec::new();
+    for_each_difference(from, to, action_filter, &mut |change| changes.push(change));
+    changes
 }
+
+/// Passes the changes of `diff_states_of_one_log` to `receiver`, in their order. A caller that needs only some of them
+/// saves the memory of the others.
+pub(crate) fn for_each_difference(
+    from: &Image,
+    to: &Image,
+    action_filter: ActionFilter<'_>,
+    receiver: ChangeReceiver<'_>,
+) {
+    let (from, to) = (from.visible(), to.visible());
+    describe_diff(from, to, &changed_partitions(from, to), action_filter, receiver);
+}
+
+/// Gets each change when it is complete.
+type ChangeReceiver<'a> = &'a mut dyn FnMut(ChangeDescription);
 
 /// Says whether changes with this action are wanted.
 type ActionFilter<'a> = &'a dyn Fn(&str) -> bool;
@@ -93,20 +113,30 @@ fn describe_diff(
     to: &Image,
     candidates: &ChangedPartitions<'_>,
     action_filter: ActionFilter<'_>,
-) -> Vec<ChangeDescription> {
+    receiver: ChangeReceiver<'_>,
+) {
     let names = ResourceNames::new(to.clone());
     let mut describer = ChangeDescriber::new(&names);
     describer.diff_features(from, to);
     describer.diff_nodes(from, to);
     describer.diff_topics(from, to, candidates, action_filter);
+    // The configuration of a new topic is part of its creation, so the changes of topics are complete only after this.
     describer.diff_configs(from, to);
-    describer.diff_quotas(from, to);
-    describer.diff_acls_and_credentials(from, to);
+    describer.flush(receiver);
+    describer.diff_quotas(from, to, receiver);
+    describer.diff_acls_and_credentials(from, to, receiver);
     describer.diff_producer_ids(from, to);
-    describer.into_descriptions()
+    describer.flush(receiver);
 }
 
 impl ChangeDescriber<'_, '_> {
+    /// Passes on the changes so far. Nothing can be added to them afterwards.
+    fn flush(&mut self, receiver: ChangeReceiver<'_>) {
+        self.group_indexes.clear();
+        self.topic_group_indexes.clear();
+        self.groups.drain(..).for_each(|group| receiver(group.into_description(self.author)));
+    }
+
     fn diff_features(&mut self, from: &Image, to: &Image) {
         let (from, to) = (from.features(), to.features());
         let names = from.iter().chain(to.iter()).map(|(name, _, _)| name);
@@ -387,7 +417,7 @@ impl ChangeDescriber<'_, '_> {
         }
     }
 
-    fn diff_quotas(&mut self, from: &Image, to: &Image) {
+    fn diff_quotas(&mut self, from: &Image, to: &Image, receiver: ChangeReceiver<'_>) {
         for (entity, current_quotas) in to.quotas() {
             let old_quotas = from.quota(entity);
             for (key, value) in &current_quotas.value {
@@ -399,6 +429,7 @@ impl ChangeDescriber<'_, '_> {
                     );
                 }
             }
+            self.flush(receiver);
         }
         for (entity, old_quotas) in from.quotas() {
             let current_quotas = to.quota(entity);
@@ -408,16 +439,24 @@ impl ChangeDescriber<'_, '_> {
                     group.old_values.insert(key.clone(), Some(old_value.to_string()));
                 }
             }
+            self.flush(receiver);
         }
     }
 
-    fn diff_acls_and_credentials(&mut self, from: &Image, to: &Image) {
+    fn diff_acls_and_credentials(
+        &mut self,
+        from: &Image,
+        to: &Image,
+        receiver: ChangeReceiver<'_>,
+    ) {
         // ACL ids do not matter: an entry that was deleted and created again is no difference.
         for removed_acl in from.acls().filter(|entry| !to.has_acl(entry)) {
             self.add_acl("acl.remove", removed_acl);
+            self.flush(receiver);
         }
         for added_acl in to.acls().filter(|entry| !from.has_acl(entry)) {
             self.add_acl("acl.add", added_acl);
+            self.flush(receiver);
         }
         for removed_credential in from.scram_credentials() {
             if to.scram_credential(removed_credential.mechanism, &removed_credential.name).is_none()
@@ -426,6 +465,7 @@ impl ChangeDescriber<'_, '_> {
                 let mechanism = removed_credential.mechanism;
                 self.add_record(&RemoveUserScramCredentialRecord { name, mechanism }.into());
             }
+            self.flush(receiver);
         }
         for current_credential in to.scram_credentials() {
             let old_credential =
@@ -435,18 +475,21 @@ impl ChangeDescriber<'_, '_> {
             {
                 self.add_record(&current_credential.value.clone().into());
             }
+            self.flush(receiver);
         }
         for removed_token in from.delegation_tokens() {
             if to.delegation_token(&removed_token.token_id).is_none() {
                 let text = format!("a delegation token of {} was deleted", removed_token.owner);
                 self.set_text("token.remove", &removed_token.token_id, text);
             }
+            self.flush(receiver);
         }
         for current_token in to.delegation_tokens() {
             let old_token = from.delegation_token(&current_token.token_id);
             if old_token.is_none_or(|old_token| old_token.value != current_token.value) {
                 self.add_record(&current_token.value.clone().into());
             }
+            self.flush(receiver);
         }
     }
 

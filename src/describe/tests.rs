@@ -2,9 +2,9 @@ use super::*;
 use crate::ids::{BrokerId, ConfigKind, Stamp, Uuid};
 use crate::image::Image;
 use crate::records::{
-    BrokerEndpoint, BrokerRegistrationChangeRecord, ConfigRecord, NoOpRecord,
-    PartitionChangeRecord, PartitionRecord, Record, RegisterBrokerRecord, RemoveTopicRecord,
-    TopicRecord,
+    BrokerEndpoint, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord, EntityData,
+    NoOpRecord, PartitionChangeRecord, PartitionRecord, Record, RegisterBrokerRecord,
+    RemoveTopicRecord, TopicRecord,
 };
 use crate::rules::test_cluster::{TestCluster, topic_id};
 
@@ -340,6 +340,31 @@ fn recreated_topic_is_deletion_and_creation() {
     let expected =
         [("topic.delete", "a", "deleted a"), ("topic.create", "a", "created a, retention.ms = 5")];
     assert_diff(&image_with_topic("one", "5"), &image_with_topic("other", "5"), &expected);
+}
+
+#[test]
+fn diff_has_one_change_for_all_quotas_of_an_entity() {
+    let quota = |user: &str, key: &str, remove| ClientQuotaRecord {
+        entity: vec![EntityData {
+            entity_type: "user".to_owned(),
+            entity_name: Some(user.to_owned()),
+        }],
+        key: key.to_owned(),
+        value: 5.0,
+        remove,
+    };
+    let keys = ["consumer_byte_rate", "producer_byte_rate"];
+    let mut fixture = TestCluster::new();
+    fixture.write_records(keys.map(|key| quota("a", key, false)));
+    let image_before = fixture.image.clone();
+    fixture.write_records(keys.map(|key| quota("a", key, true)));
+    fixture.write_records(keys.map(|key| quota("b", key, false)));
+    let removal = "user=a: consumer_byte_rate (was 5), producer_byte_rate (was 5) reset to default";
+    let expected = [
+        ("quota.set", "user=b", "user=b: consumer_byte_rate = 5, producer_byte_rate = 5"),
+        ("quota.unset", "user=a", removal),
+    ];
+    assert_diff_within_log(&image_before, &fixture.image, &expected);
 }
 
 #[test]

@@ -91,12 +91,21 @@ pub(crate) async fn get_diff(
             };
         let (from, to) =
             (&from_state.image, to_state.as_ref().map_or(&log.image, |past| &past.image));
-        let mut changes =
-            describe::diff_states_of_one_log(from, to, &|action| filter.matches_action(action));
-        changes.retain(|change| filter.matches_change_and_text(change));
-        changes.drain(..skip.min(changes.len()));
-        let more = changes.len().saturating_sub(limit);
-        changes.truncate(limit);
+        let page = skip..skip.saturating_add(limit);
+        let (mut changes, mut match_count) = (Vec::new(), 0);
+        let mut add_if_on_page = |change: ChangeDescription| {
+            if filter.matches_change_and_text(&change) {
+                changes.extend(page.contains(&match_count).then_some(change));
+                match_count += 1;
+            }
+        };
+        describe::for_each_difference(
+            from,
+            to,
+            &|action| filter.matches_action(action),
+            &mut add_if_on_page,
+        );
+        let more = match_count.saturating_sub(page.end);
         let body =
             DiffJson { from: end_stamp(from).into(), to: end_stamp(to).into(), changes, more };
         Ok(Ok(JsonReply::at_image_end(to, body).into_response()))
