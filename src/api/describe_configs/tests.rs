@@ -1,4 +1,5 @@
 use super::*;
+use crate::ids::BrokerId;
 use crate::rules::test_cluster::{NODE, TestCluster};
 
 fn cluster_fixture() -> TestCluster {
