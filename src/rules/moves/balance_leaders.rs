@@ -239,3 +239,33 @@ fn eligible_followers<'a>(
     let brokers = &model.brokers;
     followers.iter().copied().filter(move |broker| brokers[*broker as usize].can_accept_replicas)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rules::moves::MoveContext;
+    use crate::rules::moves::intent::MoveIntent;
+    use crate::rules::moves::sizes::ReplicaSizes;
+    use crate::rules::test_cluster::TestCluster;
+
+    #[test]
+    fn index_has_the_planned_partitions_of_one_topic_in_ascending_order() {
+        let partitions: &[&[i32]] = &[&[2], &[1], &[2], &[2, 1]];
+        let cluster = TestCluster::new()
+            .with_brokers(2)
+            .with_topic("a", partitions)
+            .with_topic("b", partitions);
+        let ctx = MoveContext {
+            view: cluster.decision_context(0).view,
+            intent: &MoveIntent::default(),
+            sizes: &ReplicaSizes::default(),
+            now: cluster.now,
+        };
+        let mut model = ClusterModel::new(&ctx, cluster.image.topics(), |_| true);
+        let [first_broker, second_broker] = [0, 1];
+        model.move_replica(0, second_broker, first_broker);
+        let mut index = TopicPartitionIndex::default();
+        assert_eq!(index.partitions(&model, first_broker, 0), [0, 1, 3]);
+        assert_eq!(index.partitions(&model, first_broker, 1), [5, 7]);
+    }
+}

@@ -490,3 +490,31 @@ impl ModelBroker {
             .for_each(|(load, delta)| *load = load.saturating_add(delta));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rules::moves::intent::{FactorChange, MoveIntent};
+    use crate::rules::moves::sizes::ReplicaSizes;
+    use crate::rules::test_cluster::{TestCluster, topic_id};
+
+    #[test]
+    fn only_partitions_that_can_reach_the_factor_get_free_slots() {
+        let cluster = TestCluster::new()
+            .with_brokers(4)
+            .with_topic("a", &[&[1], &[4], &[2, 3]])
+            .with_fenced_brokers(&[4]);
+        let change = FactorChange { topic_id: topic_id("a"), factor: 4, allows_fewer_racks: false };
+        let intent =
+            MoveIntent { factors: [("a".to_owned(), change)].into(), ..MoveIntent::default() };
+        let ctx = MoveContext {
+            view: cluster.decision_context(0).view,
+            intent: &intent,
+            sizes: &ReplicaSizes::default(),
+            now: cluster.now,
+        };
+        let model = ClusterModel::new(&ctx, cluster.image.topics(), |_| true);
+        assert_eq!([0, 1, 2].map(|partition| model.reachable_factor(partition)), [3, 4, 3]);
+        assert_eq!(model.replicas, [0, 3, FREE_SLOT, FREE_SLOT, FREE_SLOT, 1, 2]);
+    }
+}
