@@ -23,7 +23,6 @@ use crate::image::{Partition, TopicView};
 use crate::records::{PartitionChangeRecord, Record};
 use crate::refusal::{self, Refusal};
 use crate::rules::leader_eligibility::LeaderEligibility;
-use crate::rules::maintenance::protected_replicas::is_protected;
 use crate::rules::moves::other_tools::MoveConflicts;
 use crate::rules::policy::guard::PolicyGuard;
 use crate::rules::{
@@ -205,7 +204,10 @@ impl<'a> Reassignments<'a> {
             ))
         })?;
         let deletes_complete_copy = partition.adding.iter().any(|id| partition.isr.contains(id));
-        if deletes_complete_copy && !reverted_assignment.unclean && is_protected(self.ctx, topic) {
+        if deletes_complete_copy
+            && !reverted_assignment.unclean
+            && self.eligibility.protected_topics.contains(topic)
+        {
             // A reassignment to the original replicas waits until they can be counted on.
             return Ok(self.eligibility.reassign(topic, partition, &reverted_assignment.replicas));
         }

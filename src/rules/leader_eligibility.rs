@@ -4,8 +4,9 @@
 use std::cell::{Cell, OnceCell};
 
 use super::configs::{ConfigLayers, overrides};
+use super::maintenance::broker_reliability;
 use super::maintenance::demotions::Demotions;
-use super::maintenance::{broker_reliability, protected_replicas};
+use super::maintenance::protected_replicas::ProtectedTopics;
 use super::offline_partitions::pending_election::ReplicaComparison;
 use super::offline_partitions::{Candidates, ElectionOutcome, UncleanElection, replica_answers};
 use super::partition_change::{
@@ -25,6 +26,7 @@ pub struct LeaderEligibility<'a> {
     metadata_version: i16,
     is_elr_enabled: bool,
     demotions: Demotions<'a>,
+    pub(crate) protected_topics: ProtectedTopics<'a>,
     leaving_broker: Option<BrokerId>,
     unfencing_broker: Option<BrokerId>,
     /// The only broker that can lead, because an operator has chosen it.
@@ -63,6 +65,7 @@ impl<'a> LeaderEligibility<'a> {
             metadata_version: metadata_version(ctx.image),
             is_elr_enabled: features.elr_enabled(),
             demotions: Demotions::of(ctx.view.image),
+            protected_topics: ProtectedTopics::of(ctx),
             leaving_broker: None,
             unfencing_broker: None,
             chosen_broker: None,
@@ -176,9 +179,9 @@ impl<'a> LeaderEligibility<'a> {
         let has_choice =
             self.chosen_broker.is_some() || (self.compares_logs && change.replicas.len() > 1);
         let rules = AddedRules {
-            may_complete_reassignment: protected_replicas::may_complete_reassignment(
-                self.ctx, topic, &change,
-            ),
+            may_complete_reassignment: self
+                .protected_topics
+                .may_complete_reassignment(topic, &change),
             is_stalled: &|broker| broker_reliability::is_metadata_stalled(self.ctx, broker),
             choose_leader: if has_choice { Some(&choose_leader) } else { None },
             is_known_complete: &|leader| {

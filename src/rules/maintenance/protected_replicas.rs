@@ -4,8 +4,11 @@
 //! The removed replicas then delete the only copies. Here such a reassignment stays in progress until the brokers that stay
 //! have reported, and [`DeferredRemovals`] completes it. Any controller can continue, because that state is Kafka's own.
 
+use std::cell::{Cell, OnceCell};
+use std::sync::Arc;
+
 use super::broker_reliability::{RequestMark, check_broker};
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, TopicId};
 use crate::image::{Image, PartitionView, TopicView};
 use crate::records::Record;
 use crate::rules::leader_eligibility::LeaderEligibility;
@@ -15,32 +18,61 @@ use crate::rules::periodic_tasks::ELECTIONS_PER_RUN_MAX;
 use crate::rules::policy::TopicPolicy;
 use crate::rules::{Decision, DecisionContext, reassignment};
 
-/// Whether this change may complete the reassignment of its partition, if Kafka's rules allow that.
-pub(crate) fn may_complete_reassignment(
-    ctx: &DecisionContext<'_>,
-    topic: TopicView<'_>,
-    change: &PartitionChange<'_>,
-) -> bool {
-    if change.removing.is_empty() || !is_protected(ctx, topic) {
-        return true;
-    }
-    let partition = change.partition;
-    let mut remaining_isr = change.isr.iter().filter(|id| !change.removing.contains(id));
-    // A replica that joins the ISR has just fetched all records.
-    if remaining_isr.clone().any(|id| !partition.isr.contains(id)) {
-        return true;
-    }
-    let stored_partition = topic.partition(partition.index);
-    let request_offset = stored_partition
-        .filter(|stored_partition| *stored_partition.removing() == *change.removing)
-        .map_or_else(|| ctx.image.end_offset(), |stored_partition| stored_partition.stamp().offset);
-    remaining_isr.all(|id| check_broker(ctx, *id, RequestMark::stored_at(request_offset)).is_ok())
+/// The protected topics, for all partition changes of one decision.
+pub(crate) struct ProtectedTopics<'a> {
+    ctx: &'a DecisionContext<'a>,
+    /// Read when a first partition needs it.
+    policy: OnceCell<Option<Arc<TopicPolicy>>>,
+    /// The last topic, because consecutive partitions often belong to the same one.
+    last_topic: Cell<Option<(TopicId, bool)>>,
 }
 
-/// Whether a name or an enforced rule protects this topic.
-pub(crate) fn is_protected(ctx: &DecisionContext<'_>, topic: TopicView<'_>) -> bool {
-    TopicPolicy::from_cache(&ctx.view, &ctx.soft_state.policy_cache)
-        .is_some_and(|policy| policy.is_protected(topic.name()))
+impl<'a> ProtectedTopics<'a> {
+    pub(crate) fn of(ctx: &'a DecisionContext<'a>) -> Self {
+        Self { ctx, policy: OnceCell::new(), last_topic: Cell::new(None) }
+    }
+
+    /// Whether a name or an enforced rule protects this topic.
+    pub(crate) fn contains(&self, topic: TopicView<'_>) -> bool {
+        if let Some((id, is_protected)) = self.last_topic.get()
+            && id == topic.id()
+        {
+            return is_protected;
+        }
+        let read_policy =
+            || TopicPolicy::from_cache(&self.ctx.view, &self.ctx.soft_state.policy_cache);
+        let policy = self.policy.get_or_init(read_policy).as_ref();
+        let is_protected = policy.is_some_and(|policy| policy.is_protected(topic.name()));
+        self.last_topic.set(Some((topic.id(), is_protected)));
+        is_protected
+    }
+
+    /// Whether this change may complete the reassignment of its partition, if Kafka's rules allow that.
+    pub(crate) fn may_complete_reassignment(
+        &self,
+        topic: TopicView<'_>,
+        change: &PartitionChange<'_>,
+    ) -> bool {
+        if change.removing.is_empty() || !self.contains(topic) {
+            return true;
+        }
+        let ctx = self.ctx;
+        let partition = change.partition;
+        let mut remaining_isr = change.isr.iter().filter(|id| !change.removing.contains(id));
+        // A replica that joins the ISR has just fetched all records.
+        if remaining_isr.clone().any(|id| !partition.isr.contains(id)) {
+            return true;
+        }
+        let stored_partition = topic.partition(partition.index);
+        let request_offset = stored_partition
+            .filter(|stored_partition| *stored_partition.removing() == *change.removing)
+            .map_or_else(
+                || ctx.image.end_offset(),
+                |stored_partition| stored_partition.stamp().offset,
+            );
+        remaining_isr
+            .all(|id| check_broker(ctx, *id, RequestMark::stored_at(request_offset)).is_ok())
+    }
 }
 
 /// The partitions whose reassignments only wait for the reports of brokers.

@@ -11,7 +11,7 @@ use super::broker_reliability::{BrokerDoubt, RequestMark, check_broker};
 use super::demotions::{DemotionState, Demotions};
 use super::doubts_for_stop;
 use super::leader_transfer::{TransferCursor, transfer_leaders};
-use super::protected_replicas::DeferredRemovals;
+use super::protected_replicas::{DeferredRemovals, ProtectedTopics};
 use super::stop_check::{AFFECTED_LISTED_MAX, StopEffect, StopReport};
 use crate::api::yakt_only::{
     MaintenanceAction, MaintenanceRequest, MovesAction, MovesRequest, YaktRequest, YaktResponse,
@@ -788,6 +788,17 @@ fn protected_topic_loses_replicas_only_after_the_others_have_reported() {
     assert_eq!(complete_removals(&mut cluster, "a"), [2, 1]);
     set_protection(&mut cluster, "a", false);
     assert_eq!(complete_removals(&mut cluster, "a"), [2]);
+}
+
+#[test]
+fn one_decision_tells_protected_topics_from_others() {
+    let mut cluster =
+        TestCluster::new().with_brokers(1).with_topic("a", &[&[1]]).with_topic("b", &[&[1]]);
+    set_protection(&mut cluster, "a", true);
+    let ctx = cluster.decision_context(0);
+    let protected_topics = ProtectedTopics::of(&ctx);
+    let is_protected = |name| protected_topics.contains(cluster.image.topic_by_name(name).unwrap());
+    assert_eq!(["b", "a", "a", "b", "b"].map(is_protected), [false, true, true, false, false]);
 }
 
 #[test]

@@ -142,6 +142,10 @@ impl<'a> PolicyGuard<'a> {
         replicas_before: usize,
         replicas_after: usize,
     ) -> Result<(), Refusal> {
+        // No rule objects to a value that stays, so the patterns need not be matched for each moved partition.
+        if replicas_before == replicas_after {
+            return Ok(());
+        }
         let shape = |count| TopicShape { replication_factor: Some(count), ..TopicShape::default() };
         self.check_rules(|policy, report| {
             policy.report_violations(
@@ -161,11 +165,12 @@ impl<'a> PolicyGuard<'a> {
         replicas: &[BrokerId],
         target: &[BrokerId],
     ) -> Result<(), Refusal> {
-        if !self.is_guarded(topic) {
+        let new_brokers = target.iter().filter(|id| !replicas.contains(id));
+        let adds_replicas = new_brokers.clone().next().is_some();
+        if !adds_replicas || !self.is_guarded(topic) {
             return Ok(());
         }
         let protection = self.protection();
-        let new_brokers = target.iter().filter(|id| !replicas.contains(id));
         let changes = new_brokers.flat_map(|id| protection.replica_changes(topic, replicas, *id));
         let changes: Vec<_> = changes.collect();
         changes.iter().try_for_each(|change| self.check_inherited_change(topic, change))
