@@ -7,7 +7,6 @@ import urllib.error
 
 from harness import clients
 from harness.node import run_yakt
-from harness.process import start_together
 from harness.progress import note, say, until
 from harness.stock import StockCluster
 
@@ -17,27 +16,23 @@ IS_AHEAD = "is ahead of the controllers"
 class LostDisksCluster(StockCluster):
     def begin(self) -> None:
         self.declare_controllers()
-        self.start_controllers()
+        self.start_controller_processes()
         self.add_broker(1)
         self.fill("kept")
-
-    def start_controllers(self) -> None:
-        start_together(self.controllers.values())
-        self.wait_for_leader()
 
     def lose_disks(self) -> None:
         """The controllers die, and come back on empty mount points."""
         for id, server in self.controllers.items():
             server.ensure_stopped()
             os.rename(self.disk(id), self.disk(id) + ".real")
-        self.start_controllers()
+        self.start_controller_processes()
 
     def mount_disks(self) -> None:
         for id, server in self.controllers.items():
             server.ensure_stopped()
             shutil.rmtree(self.disk(id))
             os.rename(self.disk(id) + ".real", self.disk(id))
-        self.start_controllers()
+        self.start_controller_processes()
 
     def fill(self, topic: str) -> None:
         clients.create_topic(self.at_brokers, topic, 2, 1)

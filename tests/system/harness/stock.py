@@ -179,6 +179,9 @@ class StockCluster(Cluster):
             else:
                 command = [*prefix, *JAVA, "-Xmx256m", "kafka.Kafka", path]
                 self.controllers[id] = Server(f"{self.name}-{id}", command, "Kafka Server started", os.environ)
+        self.start_controller_processes()
+
+    def start_controller_processes(self) -> None:
         start_together(self.controllers.values())
         self.wait_for_leader()
 
