@@ -86,6 +86,7 @@ fn measure_planner(
         quorum: &quorum,
         caller: &caller,
         settings: &settings,
+        broker_files: &Default::default(),
         version: 0,
         random,
     };

@@ -81,6 +81,7 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Encodable, Message, Request, StrBytes};
 
+use self::internal_topics::InternalTopic;
 use crate::ids::{ApiKey, BrokerEpoch, BrokerId};
 use crate::refusal::{self, Refusal};
 use crate::rules::{Decision, DecisionContext, RECORDS_PER_DECISION_MAX, ReadContext};
@@ -106,6 +107,11 @@ pub trait ReadRequest: Request<Response: Send + 'static> + Send + 'static {
     /// the request.
     fn topics_to_create(&self, _view: &ReadContext<'_>) -> Vec<CreatableTopic> {
         Vec::new()
+    }
+    /// A missing internal topic that the caller may cause a broker to create. The server asks a broker for it before it answers
+    /// the request.
+    fn missing_internal_topic(&self, _view: &ReadContext<'_>) -> Option<InternalTopic> {
+        None
     }
 }
 
@@ -208,6 +214,8 @@ pub trait AnyReadRequest: Send {
     fn max_items_in_response(&self, view: &ReadContext<'_>) -> usize;
     /// See [`ReadRequest::topics_to_create`].
     fn topics_to_create(&self, view: &ReadContext<'_>) -> Vec<CreatableTopic>;
+    /// See [`ReadRequest::missing_internal_topic`].
+    fn missing_internal_topic(&self, view: &ReadContext<'_>) -> Option<InternalTopic>;
 }
 
 /// A [`WriteRequest`] of any type, for the controller's queue.
@@ -300,6 +308,9 @@ impl<R: ReadRequest> AnyReadRequest for TypedRequest<R> {
     }
     fn topics_to_create(&self, view: &ReadContext<'_>) -> Vec<CreatableTopic> {
         self.0.topics_to_create(view)
+    }
+    fn missing_internal_topic(&self, view: &ReadContext<'_>) -> Option<InternalTopic> {
+        self.0.missing_internal_topic(view)
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod broker_client;
 pub(crate) mod broker_requests;
+pub(crate) mod coordinator_requests;
 pub(crate) mod log_dirs;
 pub(crate) mod awaited_responses;
 pub mod single_controller_connection;

@@ -95,9 +95,10 @@ pub struct ChangeDescription {
     /// `before`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub before: BTreeMap<String, Option<String>>,
-    /// The value that applied or applies where none is set, by name. Only with `before`.
+    /// The value that applied or applies where none is set, by name; null if it depends on the files of the brokers.
+    /// Only with `before`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub defaults: BTreeMap<String, String>,
+    pub defaults: BTreeMap<String, Option<String>>,
 }
 
 impl ChangeDescription {

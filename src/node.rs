@@ -220,11 +220,11 @@ impl RunningNode {
             quorum.fault().spawn_vital("the JWKS refresh", task);
         }
         let https = security.web();
-        let kafka_listeners = wire::start_with_broker_settings(
+        let kafka_listeners = wire::start_with_brokers(
             kafka,
             wire_context(&quorum, &context),
             security,
-            Some(Arc::new(broker_files)),
+            Some(Arc::new(creation_settings::BrokerAccess::new(&settings, broker_files))),
         )?;
         let http_server = http::start(http_ports, context.clone(), https).await?;
         let start_line = start_line::log_when_started(quorum.note_listening(), context.clone());
@@ -329,18 +329,16 @@ fn start_controller(
         Arc::clone(settings),
         bootstrap_records,
         RandomSource::from_entropy(),
-    );
+    )
+    .with_broker_files(state_receiver.borrow().broker_files.clone());
     let (controller, handle) =
         ControllerLoop::new(core, Arc::clone(&clock), Arc::new(quorum.clone()), events);
     let quorum_clock = quorum.clock();
-    let (file_sender, broker_files) = watch::channel(Arc::default());
-    let file_reports =
-        broker_files::report_broker_files(state_receiver.clone(), file_cache, file_sender);
+    let file_reports = broker_files::collect_broker_files(state_receiver.clone(), file_cache);
     quorum.fault().spawn_vital("the requests for the files of brokers", file_reports);
     let voter_changes = VoterChangeOrigins::default();
     let mut controller = controller
         .with_voter_changes(voter_changes.clone())
-        .with_broker_files(broker_files)
         .with_clock_check(move || quorum_clock.is_reliable())
         .with_metrics(Arc::clone(&metrics))
         .with_observers(Arc::clone(fetch_server.observers()));

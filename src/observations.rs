@@ -1,6 +1,7 @@
 //! What a node has observed beside the metadata log. Elections, resignations, the readiness and the health take their evidence from
 //! here. The node owns one [`NodeObservations`], and passes it to the parts that observe or decide.
 
+pub(crate) mod broker_files;
 pub(crate) mod broker_listeners;
 pub(crate) mod broker_measurement;
 mod ended_processes;

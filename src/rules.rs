@@ -71,6 +71,7 @@ pub mod delegation_tokens;
 
 use crate::ids::{BrokerId, Millis, QuorumView, Uuid, Voter};
 use crate::image::Image;
+use crate::observations::broker_files::BrokerFileReports;
 use crate::records::Record;
 use crate::settings::Settings;
 use crate::time_and_random::{RandomSource, Ticks};
@@ -92,6 +93,8 @@ pub struct ReadContext<'a> {
     pub caller: &'a Caller,
     /// This node's configuration.
     pub settings: &'a Settings,
+    /// What this node knows of the brokers' files.
+    pub broker_files: &'a BrokerFileReports,
     /// Version of the request. The response is encoded in the same version.
     pub version: i16,
     /// Random numbers, for the few reads that need them.

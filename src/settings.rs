@@ -152,31 +152,16 @@ with_defaults! {
         pub leader_imbalance_check_interval_seconds: i64 = 300,
         /// `delete.topic.enable`.
         pub delete_topic_enable: bool = true,
-        /// `offsets.topic.num.partitions`, default 50.
-        pub offsets_topic_num_partitions: i32 = 50,
-        /// `offsets.topic.replication.factor` if set; otherwise up to three, depending on the number of
-        /// brokers.
+        /// `offsets.topic.replication.factor`. This key and the next four apply only to topics that are marked as undersized.
         pub offsets_topic_replication_factor: Option<i16> = None,
-        /// `offsets.topic.segment.bytes`.
-        pub offsets_topic_segment_bytes: i32 = SEGMENT_BYTES,
-        /// `transaction.state.log.num.partitions`, default 50.
-        pub transaction_state_log_num_partitions: i32 = 50,
-        /// `transaction.state.log.replication.factor` if set; otherwise up to three, depending on the number
-        /// of brokers.
+        /// `transaction.state.log.replication.factor`.
         pub transaction_state_log_replication_factor: Option<i16> = None,
         /// `transaction.state.log.min.isr` if set; otherwise min(2, replicas).
         pub transaction_state_log_min_isr: Option<i32> = None,
-        /// `transaction.state.log.segment.bytes`.
-        pub transaction_state_log_segment_bytes: i32 = SEGMENT_BYTES,
-        /// `share.coordinator.state.topic.num.partitions`, default 50.
-        pub share_coordinator_state_topic_num_partitions: i32 = 50,
-        /// `share.coordinator.state.topic.replication.factor` if set; otherwise up to three, depending on the
-        /// number of brokers.
+        /// `share.coordinator.state.topic.replication.factor`.
         pub share_coordinator_state_topic_replication_factor: Option<i16> = None,
         /// `share.coordinator.state.topic.min.isr` if set; otherwise min(2, replicas).
         pub share_coordinator_state_topic_min_isr: Option<i32> = None,
-        /// `share.coordinator.state.topic.segment.bytes`.
-        pub share_coordinator_state_topic_segment_bytes: i32 = SEGMENT_BYTES,
         /// `metadata.max.idle.interval.ms`: a NoOp record is written after this time without a record; 0:
         /// never.
         pub metadata_max_idle_interval_ms: i64 = 500,
@@ -270,9 +255,6 @@ impl fmt::Debug for Settings {
 
 /// The principal of clients that are not authenticated.
 pub const ANONYMOUS: &str = "User:ANONYMOUS";
-
-/// Kafka's default segment size for the topics of the coordinators.
-const SEGMENT_BYTES: i32 = 100 * 1024 * 1024;
 
 impl Settings {
     /// Whether the first controller listener authenticates its clients. Where it does not, brokers and other controllers are

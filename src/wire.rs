@@ -15,7 +15,7 @@
 //! | [`possible_controller_hosts`] | the endpoints of the other voters, to recognize their connections |
 //! | [`frame`] | length prefix, request and response headers |
 //! | [`dispatch`] [`classify_request`] | finds the API and its handler |
-//! | [`read_requests`] [`auto_create_missing_topics`] | answers from the published state; automatic creation of topics |
+//! | [`read_requests`] [`auto_create_missing_topics`] `internal_topic_requests` | answers from the published state; automatic creation of topics |
 //! | `read_turns` | the turns that keep many reads from delaying Raft |
 //! | [`authorization`] [`authorize_controller_requests`] | whether the caller may send the request, as a client or as a controller |
 //! | [`pending_request`] [`outcome`] | a request in flight; the format of its response |
@@ -46,6 +46,7 @@ mod pre_auth_responses;
 mod authorization;
 pub mod listener;
 pub mod auto_create_missing_topics;
+mod internal_topic_requests;
 pub mod metadata_fetch;
 mod classify_request;
 pub mod outcome;
@@ -65,7 +66,7 @@ use crate::security::ConnectionSecurity;
 use crate::sockets::open_files::OpenFileBudget;
 
 pub use crate::released::request_functions::start;
-pub(crate) use auto_create_missing_topics::BrokerSettingsSource;
+pub(crate) use auto_create_missing_topics::RunningBrokers;
 use connection_limits::ConnectionLimits;
 pub use context::WireContext;
 pub use listener::{BoundListener, KafkaListeners};
@@ -79,13 +80,13 @@ pub async fn bind(listeners: &[Endpoint]) -> anyhow::Result<Vec<BoundListener>> 
     Ok(bound_listeners)
 }
 
-/// Serves the listeners until [`KafkaListeners::stop`]. With `broker_settings`, the brokers decide on the automatic
+/// Serves the listeners until [`KafkaListeners::stop`]. With `running_brokers`, the brokers decide on the automatic
 /// creation of topics.
-pub(crate) fn start_with_broker_settings(
+pub(crate) fn start_with_brokers(
     listeners: Vec<BoundListener>,
     context: WireContext,
     security: ConnectionSecurity,
-    broker_settings: Option<Arc<dyn BrokerSettingsSource>>,
+    running_brokers: Option<Arc<dyn RunningBrokers>>,
 ) -> anyhow::Result<KafkaListeners> {
     let max_connections = usize::try_from(context.settings.max_connections).unwrap_or(usize::MAX);
     // A new connection may be a voter's, so only the open files limit their number. `max.connections` applies to clients
@@ -101,6 +102,6 @@ pub(crate) fn start_with_broker_settings(
     }
     let brokers = ConnectionLimits::allowed(max_connections).brokers;
     let class_limits = ConnectionLimits { brokers, ..by_open_files };
-    let dispatcher = dispatch::Dispatcher::with_broker_settings(context, security, broker_settings);
+    let dispatcher = dispatch::Dispatcher::with_brokers(context, security, running_brokers);
     KafkaListeners::start(listeners, class_limits, dispatcher)
 }

@@ -4,7 +4,7 @@
 //!
 //! The request is CreateTopics with a tagged field of YAKt's own. It is refused while the controllers may
 //! lack topics that brokers still have: a new topic with the same name and another id would make the brokers
-//! delete their data.
+//! delete their data. It never creates an internal topic (`internal_topics.rs`).
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -14,14 +14,13 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 
-use crate::refusal::Refusal;
+use super::internal_topics::InternalTopic;
+use crate::refusal::{Refusal, invalid_request};
 use crate::rules::{DecisionContext, topic_names};
 use crate::settings::Settings;
 
 /// Newest version of CreateTopics; the client's mutation quota applies.
 const VERSION: i16 = 7;
-/// Newest version without mutation quotas: internal topics are not the client's request.
-const UNLIMITED_VERSION: i16 = 5;
 /// The tagged field that marks the request; Kafka numbers its own fields from 0.
 const TAG: i32 = 5_012;
 
@@ -33,57 +32,49 @@ pub(crate) const AUTO_CREATE_KEY: &str = "auto.create.topics.enable";
 const NUM_PARTITIONS_KEY: &str = "num.partitions";
 const REPLICATION_FACTOR_KEY: &str = "default.replication.factor";
 
-/// What the files of the running brokers set for automatic creation. It applies to all topics but the internal ones, and
-/// only for keys that the controller's own file does not have.
+/// Whether and how a missing topic is created. `auto.create.topics.enable` in the controller's own file decides whether; without
+/// that key, the running Kafka brokers do. The numbers in their files come before those of the controller, as in Kafka.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct BrokerCreationSettings {
+pub(crate) struct CreationSettings {
     pub(crate) is_enabled: bool,
     /// `None` leaves the value to the active controller, as a broker without the key does.
     num_partitions: Option<i32>,
     replication_factor: Option<i16>,
 }
 
-impl BrokerCreationSettings {
-    /// From the keys of these files; `None` if there is no file. One broker that forbids the creation suffices, because
-    /// a client can still ask another broker. The first file that sets a default decides it.
-    pub(crate) fn from_files<'a>(
-        files: impl Iterator<Item = &'a BTreeMap<String, Option<String>>> + Clone,
-    ) -> Option<Self> {
-        files.clone().next()?;
-        let values = |key| files.clone().filter_map(move |file| file.get::<str>(key)?.as_deref());
-        Some(Self {
-            is_enabled: !values(AUTO_CREATE_KEY).any(|it| it.trim().eq_ignore_ascii_case("false")),
+/// The keys of a broker's file.
+type FileEntries = BTreeMap<String, Option<String>>;
+
+impl CreationSettings {
+    /// `files` has an element for each running Kafka broker: `None` if it has not reported its file. One broker that forbids
+    /// the creation suffices, because a client can still ask another broker. The first file that sets a number decides it.
+    pub(crate) fn new(settings: &Settings, files: &[Option<&FileEntries>]) -> Self {
+        let values =
+            |key| files.iter().flatten().filter_map(move |it| it.get::<str>(key)?.as_deref());
+        let is_enabled = if has_own_creation_key(settings) || files.is_empty() {
+            settings.auto_create_topics_enable
+        } else {
+            files.iter().any(Option::is_some)
+                && !values(AUTO_CREATE_KEY).any(|it| it.trim().eq_ignore_ascii_case("false"))
+        };
+        Self {
+            is_enabled,
             num_partitions: values(NUM_PARTITIONS_KEY).find_map(parse_positive),
             replication_factor: values(REPLICATION_FACTOR_KEY).find_map(parse_positive),
-        })
-    }
-
-    /// These settings, without those that the controller's own file decides.
-    pub(crate) fn without_keys_of(self, settings: &Settings) -> Self {
-        let is_left_to_brokers = |key| !settings.given.contains_key(key);
-        Self {
-            is_enabled: self.is_enabled || has_own_creation_key(settings),
-            num_partitions: self.num_partitions.filter(|_| is_left_to_brokers(NUM_PARTITIONS_KEY)),
-            replication_factor: (self.replication_factor)
-                .filter(|_| is_left_to_brokers(REPLICATION_FACTOR_KEY)),
         }
     }
 
-    /// Removes the topics that may not be created, and gives the others the defaults of the brokers.
+    /// Removes the topics that may not be created, and gives the others the numbers of the brokers.
     pub(crate) fn apply_to(self, topics: &mut Vec<CreatableTopic>) {
-        let mut remaining_count = match self.num_partitions {
+        topics.truncate(match self.num_partitions {
             _ if !self.is_enabled => 0,
             Some(partition_count) => topics_per_request_max(partition_count),
             None => topics.len(),
-        };
-        topics.retain_mut(|topic| {
-            if topic_names::is_internal(&topic.name) {
-                return true;
-            }
+        });
+        for topic in topics {
             topic.num_partitions = self.num_partitions.unwrap_or(topic.num_partitions);
             topic.replication_factor = self.replication_factor.unwrap_or(topic.replication_factor);
-            remaining_count.checked_sub(1).inspect(|count| remaining_count = *count).is_some()
-        });
+        }
     }
 }
 
@@ -96,10 +87,21 @@ pub(crate) fn has_own_creation_key(settings: &Settings) -> bool {
     settings.given.contains_key(AUTO_CREATE_KEY)
 }
 
-/// Whether the controller's own file leaves any setting to the brokers.
-pub(crate) fn depends_on_brokers(settings: &Settings) -> bool {
-    let keys = [AUTO_CREATE_KEY, NUM_PARTITIONS_KEY, REPLICATION_FACTOR_KEY];
-    keys.iter().any(|key| !settings.given.contains_key(*key))
+/// What the log and `yakt doctor` say if no broker can be asked for this topic.
+pub(crate) fn unreached_brokers_text(topic: InternalTopic, cause: &str) -> String {
+    format!(
+        "this node cannot ask a broker to create {} ({cause}). Clients that know only the controllers wait for their \
+         coordinator. Correct that cause, or let one client bootstrap at a broker",
+        topic.name()
+    )
+}
+
+/// What the log and `yakt doctor` say if no broker has reported its settings.
+pub(crate) fn unknown_settings_text(cause: &str) -> String {
+    format!(
+        "this node creates no missing topic for a client, because the settings of the brokers are unknown ({cause}). Correct \
+         that cause, or set {AUTO_CREATE_KEY} in the files of the controllers to the value of the brokers"
+    )
 }
 
 /// How many topics of this size one request creates.
@@ -109,15 +111,13 @@ pub(super) fn topics_per_request_max(partition_count: i32) -> usize {
 
 /// The CreateTopics request for these topics, and its version.
 pub fn auto_creation_request(topics: Vec<CreatableTopic>) -> (CreateTopicsRequest, i16) {
-    let all_internal = topics.iter().all(|topic| topic_names::is_internal(&topic.name));
-    let version = if all_internal { UNLIMITED_VERSION } else { VERSION };
     let mut request = CreateTopicsRequest::default().with_topics(topics);
     request.unknown_tagged_fields.insert(TAG, Bytes::new());
-    (request, version)
+    (request, VERSION)
 }
 
 /// Whether a YAKt node has made this request.
-pub(super) fn is_automatic(request: &CreateTopicsRequest) -> bool {
+fn is_automatic(request: &CreateTopicsRequest) -> bool {
     request.unknown_tagged_fields.contains_key(&TAG)
 }
 
@@ -137,6 +137,17 @@ pub(super) fn check_creation_allowed(
     ))
 }
 
+/// Refuses the internal topics that nodes up to release 0.7.0 ask for during a rolling upgrade.
+pub(super) fn check_not_internal(
+    request: &CreateTopicsRequest,
+    topic: &CreatableTopic,
+) -> Result<(), Refusal> {
+    if is_automatic(request) && topic_names::is_internal(&topic.name) {
+        return Err(invalid_request("Only brokers create the internal topics automatically."));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use kafka_protocol::messages::TopicName;
@@ -146,54 +157,74 @@ mod tests {
     use crate::rules::LeaderSoftState;
     use crate::rules::test_cluster::TestCluster;
 
-    /// The topics `a`, `b` and `__consumer_offsets` as they are created with these files of brokers and of the controller.
+    /// The topics `a` and `b` as they are created with these files of brokers and of the controller. A file `?` is unknown.
     fn created_topics(broker_files: &[&str], own_file: &str) -> String {
         let entries = |file: &str| -> Vec<(String, String)> {
             let pairs = file.split_whitespace().filter_map(|line| line.split_once('='));
             pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
         };
-        let file = |text: &&str| entries(text).into_iter().map(|(k, v)| (k, Some(v))).collect();
-        let files: Vec<BTreeMap<_, _>> = broker_files.iter().map(file).collect();
-        let given = entries(own_file).into_iter().collect();
-        let settings = Settings { given, ..Settings::default() };
-        let topic = |(name, count): (&'static str, i16)| {
-            let topic = CreatableTopic::default().with_name(TopicName(name.into()));
-            topic.with_num_partitions(count.into()).with_replication_factor(count)
+        let file = |text: &&str| {
+            (*text != "?").then(|| entries(text).into_iter().map(|(k, v)| (k, Some(v))).collect())
         };
-        let mut topics = [("a", -1), ("b", -1), ("__consumer_offsets", 2)].map(topic).to_vec();
-        if let Some(brokers) = BrokerCreationSettings::from_files(files.iter()) {
-            brokers.without_keys_of(&settings).apply_to(&mut topics);
-        }
+        let files: Vec<Option<FileEntries>> = broker_files.iter().map(file).collect();
+        let settings = Settings {
+            given: entries(own_file).into_iter().collect(),
+            auto_create_topics_enable: !own_file.contains("enable=false"),
+            ..Settings::default()
+        };
+        let mut topics = ["a", "b"].map(|name| creatable_topic(name, -1)).to_vec();
+        let files: Vec<_> = files.iter().map(Option::as_ref).collect();
+        CreationSettings::new(&settings, &files).apply_to(&mut topics);
         let text = |it: &CreatableTopic| {
             format!("{}:{}x{}", *it.name, it.num_partitions, it.replication_factor)
         };
         topics.iter().map(text).collect::<Vec<_>>().join(" ")
     }
 
+    fn creatable_topic(name: &'static str, count: i16) -> CreatableTopic {
+        let topic = CreatableTopic::default().with_name(TopicName(name.into()));
+        topic.with_num_partitions(count.into()).with_replication_factor(count)
+    }
+
     #[test]
-    fn files_of_brokers_decide_the_keys_that_the_controller_lacks() {
+    fn files_of_brokers_decide_the_creation() {
         let (forbids, allows) =
             ("auto.create.topics.enable=FALSE", "auto.create.topics.enable=true");
         let defaults = "num.partitions=6 default.replication.factor=3";
-        let cases: [(&[&str], &str, &str); 10] = [
-            (&[], "", "a:-1x-1 b:-1x-1 "),
-            (&[""], "", "a:-1x-1 b:-1x-1 "),
+        let cases: [(&[&str], &str, &str); 13] = [
+            (&[], "", "a:-1x-1 b:-1x-1"),
+            (&[""], "", "a:-1x-1 b:-1x-1"),
             (&[forbids], "", ""),
             (&[allows, forbids], "num.partitions=2", ""),
-            (&[forbids], allows, "a:-1x-1 b:-1x-1 "),
-            (&["", defaults, "num.partitions=9"], allows, "a:6x3 b:6x3 "),
-            (&[defaults], "num.partitions=2", "a:-1x3 b:-1x3 "),
-            (&[defaults], "default.replication.factor=1", "a:6x-1 b:6x-1 "),
-            (&["num.partitions=0 default.replication.factor=70000"], "", "a:-1x-1 b:-1x-1 "),
-            (&["num.partitions=5000"], "", "a:5000x-1 "),
+            (&[forbids], allows, "a:-1x-1 b:-1x-1"),
+            (&[allows], "auto.create.topics.enable=false", ""),
+            (&["", defaults, "num.partitions=9"], allows, "a:6x3 b:6x3"),
+            (&[defaults], "num.partitions=1 default.replication.factor=1", "a:6x3 b:6x3"),
+            (&["num.partitions=0 default.replication.factor=70000"], "", "a:-1x-1 b:-1x-1"),
+            (&["num.partitions=5000"], "", "a:5000x-1"),
+            (&["?", "?"], "num.partitions=2", ""),
+            (&["?", "?"], allows, "a:-1x-1 b:-1x-1"),
+            (&["?", defaults], "", "a:6x3 b:6x3"),
         ];
         for (broker_files, own_file, expected) in cases {
             assert_eq!(
                 created_topics(broker_files, own_file),
-                format!("{expected}__consumer_offsets:2x2"),
+                expected,
                 "{broker_files:?}, {own_file}"
             );
         }
+    }
+
+    #[test]
+    fn only_an_explicit_request_creates_an_internal_topic() {
+        let names = ["__consumer_offsets", "__transaction_state", "__share_group_state", "orders"];
+        let topics = || names.map(|name| creatable_topic(name, 1)).to_vec();
+        let error_codes = |request: &CreateTopicsRequest| -> Vec<_> {
+            let response = TestCluster::new().with_brokers(1).send_request(request, 5);
+            response.topics.iter().map(|topic| topic.error_code).collect()
+        };
+        assert_eq!(error_codes(&auto_creation_request(topics()).0), [42, 42, 42, 0]);
+        assert_eq!(error_codes(&CreateTopicsRequest::default().with_topics(topics())), [0; 4]);
     }
 
     #[test]

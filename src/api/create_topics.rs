@@ -26,7 +26,7 @@ pub(crate) use self::refused_internal_topics::refused_internal_topics;
 use self::response_encoding::SharedDefaultsResponse;
 use super::{
     AnyResponse, WriteRequest, auto_topic_creation, check_element_count, check_record_count,
-    count_names, has_unique_name, internal_topics, message,
+    count_names, has_unique_name, message,
 };
 use crate::ids::{ApiKey, BrokerId, ConfigResource, METADATA_TOPIC, PartitionIndex, TopicId};
 use crate::image::Image;
@@ -100,9 +100,9 @@ fn create_topics(
 
     let mut new_topics = NewTopics::new(ctx, authorizer);
     let mut results = Vec::with_capacity(request.topics.len());
-    let is_automatic = auto_topic_creation::is_automatic(request);
     for topic in candidates {
-        let create_result = new_topics.create(topic, is_automatic);
+        let create_result = auto_topic_creation::check_not_internal(request, topic)
+            .and_then(|()| new_topics.create(topic));
         results.push(create_result.unwrap_or_else(|refusal| error_result(&topic.name, &refusal)));
         check_record_count(&new_topics.records)?;
     }
@@ -232,18 +232,11 @@ impl<'a> NewTopics<'a> {
         }
     }
 
-    /// Checks one topic and adds its records: topic, configurations, ELR, partitions, and the mark of an undersized
-    /// internal topic.
-    fn create(
-        &mut self,
-        topic: &CreatableTopic,
-        is_automatic: bool,
-    ) -> Result<CreatableTopicResult, Refusal> {
+    /// Checks one topic and adds its records: topic, configurations, ELR and partitions.
+    fn create(&mut self, topic: &CreatableTopic) -> Result<CreatableTopicResult, Refusal> {
         let name = topic.name.as_str();
         self.check_name(name)?;
-        let mut overrides = creation_configs(topic)?;
-        let is_undersized =
-            is_automatic && internal_topics::take_mark_request(name, &mut overrides);
+        let overrides = creation_configs(topic)?;
         let configs = self.config_records(name, &overrides)?;
         let topic_id = self.ctx.random.uuid();
         let start_index = self.records.len();
@@ -260,11 +253,6 @@ impl<'a> NewTopics<'a> {
                 return Err(refusal);
             }
         };
-        if is_undersized {
-            let mark =
-                internal_topics::first_mark(topic_id, partitions.replication_factor, &overrides);
-            self.records.extend(mark.to_record(self.ctx.image, name));
-        }
         if topic_names::has_collision_chars(name) {
             self.metric_topic_names.insert(name.replace('.', "_"));
         }

@@ -2,22 +2,22 @@
 //!
 //! The response is that of a broker (`KafkaApis.getCoordinator`, 4.3.1): a hash of the key selects a
 //! partition of the internal topic, and that partition's leader is the coordinator. If the topic is missing
-//! and the request is otherwise valid, the topic is created ([`internal_topics`]). From version 4 on, a
+//! and the request is otherwise valid, a broker is asked to create it (`internal_topics.rs`). From version 4 on, a
 //! request has several keys; share partitions need version 6.
 
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::internal_topics::{self, InternalTopic};
+use super::internal_topics::InternalTopic;
 use crate::api::{ReadRequest, message};
 use crate::ids::{ApiKey, NO_BROKER, parse_base64};
 use crate::refusal::Refusal;
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::client_endpoints::{AdvertisedNode, ReachableBrokers, broker_items};
+use crate::rules::configs::broker_values::unfenced_kafka_brokers;
 
 impl ReadRequest for FindCoordinatorRequest {
     fn answer(&self, view: &ReadContext<'_>) -> FindCoordinatorResponse {
@@ -44,10 +44,8 @@ impl ReadRequest for FindCoordinatorRequest {
         broker_items(view) + partition_count + self.coordinator_keys.len()
     }
 
-    fn topics_to_create(&self, view: &ReadContext<'_>) -> Vec<CreatableTopic> {
-        let Ok(topic) = coordinator_topic(self.key_type, view.version) else {
-            return Vec::new();
-        };
+    fn missing_internal_topic(&self, view: &ReadContext<'_>) -> Option<InternalTopic> {
+        let topic = coordinator_topic(self.key_type, view.version).ok()?;
         let single_key = std::slice::from_ref(&self.key);
         let keys = if view.version < 4 { single_key } else { &self.coordinator_keys };
         // Empty keys are looked up, as in Kafka, although no group or transaction has an empty id.
@@ -59,13 +57,10 @@ impl ReadRequest for FindCoordinatorRequest {
                 && authorizer.may_also(operation, resource)
         };
         let is_missing = view.image.topic_by_name(topic.name()).is_none();
-        if !is_missing
-            || !keys.iter().any(is_valid_key)
-            || !has_unfenced_broker(&ReachableBrokers::of(view))
-        {
-            return Vec::new();
-        }
-        vec![internal_topics::creatable_topic(topic, view)]
+        let is_needed = is_missing
+            && keys.iter().any(is_valid_key)
+            && unfenced_kafka_brokers(view.image).next().is_some();
+        is_needed.then_some(topic)
     }
 }
 
@@ -76,10 +71,6 @@ fn required_acl(topic: InternalTopic, key: &str) -> (AclOperation, AclResource<'
         InternalTopic::Transactions => (AclOperation::Describe, AclResource::TransactionalId(key)),
         InternalTopic::ShareGroups => (AclOperation::ClusterAction, AclResource::Cluster),
     }
-}
-
-fn has_unfenced_broker(reachable_brokers: &ReachableBrokers) -> bool {
-    reachable_brokers.nodes().any(|node| !node.fenced)
 }
 
 /// COORDINATOR_NOT_AVAILABLE: the only error after which clients retry.
@@ -105,7 +96,7 @@ impl CoordinatorFinder {
         Self {
             topic,
             partition_leaders: leaders
-                .ok_or_else(|| missing_topic_error(topic, &reachable_brokers, view)),
+                .ok_or_else(|| missing_topic_error(topic, &reachable_brokers)),
         }
     }
 
@@ -132,25 +123,13 @@ fn coordinator_topic(key_type: i8, version: i16) -> Result<InternalTopic, Refusa
     }
 }
 
-fn missing_topic_error(
-    topic: InternalTopic,
-    reachable_brokers: &ReachableBrokers,
-    view: &ReadContext<'_>,
-) -> Refusal {
-    if !has_unfenced_broker(reachable_brokers) {
+fn missing_topic_error(topic: InternalTopic, reachable_brokers: &ReachableBrokers) -> Refusal {
+    if reachable_brokers.nodes().all(|node| node.fenced) {
         return coordinator_not_available(
             "No live broker has a listener that this client can reach.",
         );
     }
-    let name = topic.name();
-    let registered_count = view.image.brokers().len();
-    match topic.configured_replication_factor(view.settings) {
-        Some(factor) if factor as usize > registered_count => coordinator_not_available(format!(
-            "{name} is created once there are brokers for its {factor} replicas, and there are \
-             {registered_count} now."
-        )),
-        _ => coordinator_not_available(format!("{name} does not exist yet.")),
-    }
+    coordinator_not_available(format!("{} does not exist yet.", topic.name()))
 }
 
 fn check_key(topic: InternalTopic, key: &str) -> Result<(), Refusal> {
@@ -217,24 +196,27 @@ mod tests {
     use super::*;
     use crate::api::testing::read_with_auto_creation;
     use crate::ids::BrokerId;
-    use crate::records::RegisterBrokerRecord;
     use crate::rules::Decision;
     use crate::rules::test_cluster::TestCluster;
 
-    /// Requests these keys, creates the missing topics, and returns `id@host:port` or the error of each key.
+    fn request(version: i16, key_type: i8, keys: &[&str]) -> FindCoordinatorRequest {
+        let text = |key: &&str| StrBytes::from_string((*key).to_owned());
+        let request = FindCoordinatorRequest::default().with_key_type(key_type);
+        if version < 4 {
+            request.with_key(text(&keys[0]))
+        } else {
+            request.with_coordinator_keys(keys.iter().map(text).collect())
+        }
+    }
+
+    /// Requests these keys, and returns `id@host:port` or the error of each key.
     fn find_coordinators(
         fixture: &mut TestCluster,
         version: i16,
         key_type: i8,
         keys: &[&str],
     ) -> Vec<String> {
-        let text = |key: &&str| StrBytes::from_string((*key).to_owned());
-        let request = FindCoordinatorRequest::default().with_key_type(key_type);
-        let request = if version < 4 {
-            request.with_key(text(&keys[0]))
-        } else {
-            request.with_coordinator_keys(keys.iter().map(text).collect())
-        };
+        let request = request(version, key_type, keys);
         let response = read_with_auto_creation(fixture, &request, version);
         if version < 4 {
             let result = match response.error_code {
@@ -288,101 +270,42 @@ mod tests {
     }
 
     #[test]
-    fn missing_internal_topic_is_created() {
-        let mut fixture = TestCluster::new().with_brokers(4).clear_records();
-        let coordinators = find_coordinators(&mut fixture, 4, 1, &["t1", "t2"]);
-        assert!(
-            coordinators.iter().all(|coordinator| coordinator.contains("@localhost:900")),
-            "{coordinators:?}"
-        );
-        let topic = fixture.image.topic_by_name("__transaction_state").expect("it was created");
-        assert_eq!(topic.partition_count(), 50);
-        assert_eq!(topic.partition(0).expect("it is there").replicas().len(), 3);
-        let config = |key: &str| {
-            let resource = crate::ids::ConfigResource::topic("__transaction_state");
-            fixture.image.config_value(&resource, key).map(str::to_owned)
-        };
-        assert_eq!(config("cleanup.policy").as_deref(), Some("compact"));
-        assert_eq!(config("min.insync.replicas").as_deref(), Some("2"));
-        assert_eq!(config("segment.bytes").as_deref(), Some("104857600"));
-        // The coordinators returned before the topic existed are those that the created topic has.
-        assert_eq!(find_coordinators(&mut fixture, 4, 1, &["t1", "t2"]), coordinators);
-    }
-
-    #[test]
-    fn topic_creation_follows_settings_and_needs_brokers() {
+    fn only_a_valid_key_asks_for_the_missing_topic() {
         let mut fixture = TestCluster::new().with_brokers(1).clear_records();
-        fixture.settings.offsets_topic_num_partitions = 7;
-        find_coordinators(&mut fixture, 0, 0, &["g"]);
-        let topic = fixture.image.topic_by_name("__consumer_offsets").expect("it was created");
-        assert_eq!(topic.partition_count(), 7);
-        fixture.settings.transaction_state_log_min_isr = Some(3);
-        find_coordinators(&mut fixture, 4, 1, &["t"]);
-        let topic = crate::ids::ConfigResource::topic("__transaction_state");
-        let min_isr = fixture.image.config_value(&topic, "min.insync.replicas");
-        assert_eq!(min_isr, Some("3"), "even where it can never be reached");
-        fixture.settings.share_coordinator_state_topic_replication_factor = Some(3);
-        let key = format!("g:{}:0", crate::ids::base64(crate::ids::Uuid::from_u128(1 << 100)));
-        assert_eq!(
-            find_coordinators(&mut fixture, 6, 2, &[&key]),
-            [format!("{key} !15")],
-            "three on one do not fit"
-        );
-
-        let mut fixture =
-            TestCluster::new().with_brokers(1).with_fenced_brokers(&[1]).clear_records();
-        assert_eq!(find_coordinators(&mut fixture, 6, 0, &["g"]), ["g !15"]);
-        assert!(fixture.take_records().is_empty());
-    }
-
-    #[test]
-    fn invalid_keys_create_no_topic() {
-        let mut fixture = TestCluster::new().with_brokers(1).clear_records();
-        let valid_key =
-            format!("g:{}:0", crate::ids::base64(crate::ids::Uuid::from_u128(1 << 100)));
-        let no_coordinators: [&str; 0] = [];
-        assert_eq!(find_coordinators(&mut fixture, 6, 0, &[]), no_coordinators);
-        assert_eq!(find_coordinators(&mut fixture, 6, 0, &[""]), [" !15"]);
-        assert_eq!(find_coordinators(&mut fixture, 3, 1, &[""]), ["!15"]);
-        assert_eq!(find_coordinators(&mut fixture, 6, 2, &["bad"]), ["bad !42"]);
-        assert_eq!(
-            find_coordinators(&mut fixture, 5, 2, &[&valid_key]),
-            [format!("{valid_key} !42")]
-        );
-        assert_eq!(find_coordinators(&mut fixture, 6, 3, &["g"]), ["g !42"]);
-        assert_eq!(find_coordinators(&mut fixture, 3, -1, &["g"]), ["!42"]);
-        assert_eq!(fixture.take_records(), [""; 0]);
-        let coordinators = find_coordinators(&mut fixture, 6, 2, &["bad", &valid_key]);
-        assert_eq!(coordinators, ["bad !42".to_owned(), format!("{valid_key} 1@localhost:9001")]);
-        assert!(fixture.image.topic_by_name("__share_group_state").is_some());
-    }
-
-    /// Sessionless brokers get replicas only if no other broker is unfenced, and may have no address.
-    #[test]
-    fn internal_topic_needs_reachable_brokers() {
-        let mark_sessionless = |fixture: &mut TestCluster, ids: &[i32]| {
-            let sessionless_brokers = ids.iter().map(|id| BrokerId(*id)).collect();
-            fixture.apply_decision(Decision {
-                sessionless: sessionless_brokers,
-                ..Decision::answer(())
-            });
-        };
-        let mut fixture = TestCluster::new().with_brokers(3);
-        mark_sessionless(&mut fixture, &[2, 3]);
-        assert_eq!(find_coordinators(&mut fixture, 4, 0, &["g"]), ["g 1@localhost:9001"]);
-        let topic = fixture.image.topic_by_name("__consumer_offsets").expect("it was created");
-        assert_eq!(topic.partition(0).expect("it is there").replicas().len(), 1);
-
-        let mut fixture = TestCluster::new().with_brokers(2).clear_records();
-        for id in [1, 2] {
-            let broker = fixture.image.broker(BrokerId(id)).expect("the fixture has it");
-            fixture.write_records([RegisterBrokerRecord {
-                end_points: Vec::new(),
-                ..broker.to_record()
-            }]);
+        let share_key =
+            &format!("g:{}:0", crate::ids::base64(crate::ids::Uuid::from_u128(1 << 100)))[..];
+        let cases: [(i16, i8, &[&str], _, &[&str]); 10] = [
+            (0, 0, &["g"], Some(InternalTopic::Groups), &["!15"]),
+            (4, 1, &["", "t"], Some(InternalTopic::Transactions), &["!15", "!15"]),
+            (6, 2, &["bad", share_key], Some(InternalTopic::ShareGroups), &["!42", "!15"]),
+            (6, 0, &[], None, &[]),
+            (6, 0, &[""], None, &["!15"]),
+            (3, 1, &[""], None, &["!15"]),
+            (6, 2, &["bad"], None, &["!42"]),
+            (5, 2, &[share_key], None, &["!42"]),
+            (6, 3, &["g"], None, &["!42"]),
+            (3, -1, &["g"], None, &["!42"]),
+        ];
+        for (version, key_type, keys, topic, errors) in cases {
+            let view = fixture.decision_context(version);
+            assert_eq!(request(version, key_type, keys).missing_internal_topic(&view), topic);
+            let results = find_coordinators(&mut fixture, version, key_type, keys);
+            let codes: Vec<_> = results.iter().filter_map(|it| it.rsplit(' ').next()).collect();
+            assert_eq!(codes, errors, "{keys:?}");
         }
-        mark_sessionless(&mut fixture, &[1, 2]);
-        assert_eq!(find_coordinators(&mut fixture, 4, 0, &["g"]), ["g !15"]);
-        assert!(fixture.image.topic_by_name("__consumer_offsets").is_none());
+        assert_eq!(fixture.take_records(), [""; 0], "the controller creates nothing");
+    }
+
+    #[test]
+    fn missing_topic_needs_a_running_kafka_broker() {
+        let missing_topic = |fixture: &TestCluster| {
+            request(4, 0, &["g"]).missing_internal_topic(&fixture.decision_context(4))
+        };
+        let mut fixture = TestCluster::new().with_brokers(2);
+        fixture.apply_decision(Decision { sessionless: vec![BrokerId(2)], ..Decision::answer(()) });
+        assert_eq!(missing_topic(&fixture), Some(InternalTopic::Groups));
+        assert_eq!(missing_topic(&fixture.with_fenced_brokers(&[1])), None);
+        let fixture = TestCluster::new().with_brokers(1).with_topic("__consumer_offsets", &[&[1]]);
+        assert_eq!(missing_topic(&fixture), None);
     }
 }

@@ -23,7 +23,10 @@ pub(super) mod tests;
 
 use request_bodies::REQUEST_SCHEMAS;
 
-pub(crate) use broker_responses::{CLUSTER_RESPONSE, FETCH_RESPONSE, LIST_OFFSETS_RESPONSE};
+pub(crate) use broker_responses::{
+    CLUSTER_RESPONSE, COORDINATOR_RESPONSE, FETCH_RESPONSE, GROUPS_RESPONSE, LIST_OFFSETS_RESPONSE,
+    TRANSACTIONS_RESPONSE,
+};
 pub use broker_responses::{CONFIGS_RESPONSE, LOG_DIRS_RESPONSE};
 pub use response_bodies::ANSWERS;
 

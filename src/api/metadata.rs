@@ -3,7 +3,7 @@
 //! Kafka's controllers do not support this API. YAKt does, on any node and from its own image, so that
 //! clients without support for KRaft controllers can bootstrap here (`KafkaApis.handleTopicMetadataRequest`
 //! and `KRaftMetadataCache.partitionMetadata`, 4.3.1). [`client_endpoints`] defines how nodes are described.
-//! Missing topics are created first if a broker would do so.
+//! Missing topics are created first if a broker would do so, except for the internal ones.
 //!
 //! Versions: 0 requests all topics with an empty list, later ones with null. 0 reports unavailable replicas
 //! as an error. From 6 on, a leader without a matching listener has its own error. Topic ids can be requested
@@ -24,7 +24,6 @@ use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, Topi
 use kafka_protocol::protocol::StrBytes;
 
 use crate::api::auto_topic_creation::topics_per_request_max;
-use crate::api::internal_topics::{self, InternalTopic};
 use crate::api::{AnyResponse, EncodedResponse, ReadRequest, authorized_operations};
 use crate::ids::{ApiKey, COMMAND_CLIENT_ID, METADATA_TOPIC, NO_BROKER, Uuid};
 use crate::image::{PartitionView, TopicView};
@@ -89,7 +88,9 @@ impl ReadRequest for MetadataRequest {
             topic_requests.iter().take(TOPIC_LOOKUPS_MAX).filter_map(|topic| topic.name.as_deref());
         let missing_names: BTreeSet<&str> = names
             .map(|name| &**name)
-            .filter(|name| view.image.topic_by_name(name).is_none())
+            .filter(|name| {
+                view.image.topic_by_name(name).is_none() && !topic_names::is_internal(name)
+            })
             .filter(|name| *name != METADATA_TOPIC && topic_names::check_topic_name(name).is_ok())
             .filter(|name| {
                 let is_allowed = |operation, resource| authorizer.may_also(operation, resource);
@@ -102,7 +103,7 @@ impl ReadRequest for MetadataRequest {
         missing_names
             .into_iter()
             .take(topics_per_request_max(view.settings.num_partitions))
-            .map(|name| creatable_topic(name, view))
+            .map(creatable_topic)
             .collect()
     }
 }
@@ -110,10 +111,7 @@ impl ReadRequest for MetadataRequest {
 /// The topic as a broker would create it for a client (`DefaultAutoTopicCreationManager.creatableTopic`,
 /// 4.3.1). The controller's configuration determines the numbers of partitions and replicas, unless the server replaces
 /// them with those of the brokers.
-fn creatable_topic(name: &str, view: &ReadContext<'_>) -> CreatableTopic {
-    if let Some(topic) = InternalTopic::from_name(name) {
-        return internal_topics::creatable_topic(topic, view);
-    }
+fn creatable_topic(name: &str) -> CreatableTopic {
     CreatableTopic::default()
         .with_name(topic_name(name))
         .with_num_partitions(-1)

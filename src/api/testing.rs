@@ -8,6 +8,7 @@ use kafka_protocol::protocol::{Decodable, Encodable, Message};
 use crate::api::{ReadRequest, WriteRequest, auto_topic_creation};
 use crate::ids::{BrokerId, Endpoint, QuorumView, Uuid, Voter};
 use crate::image::Image;
+use crate::observations::broker_files::BrokerFileReports;
 use crate::records::{
     AccessControlEntryRecord, BrokerEndpoint, BrokerRegistrationChangeRecord, PartitionRecord,
     Record, RegisterBrokerRecord, TopicRecord,
@@ -45,6 +46,7 @@ pub(crate) struct ReadFixture {
     pub(crate) quorum: QuorumView,
     pub(crate) caller: Caller,
     pub(crate) settings: Settings,
+    broker_files: BrokerFileReports,
 }
 
 impl Default for ReadFixture {
@@ -54,6 +56,7 @@ impl Default for ReadFixture {
             quorum: QuorumView::default(),
             caller: Caller { listener: "CONTROLLER".to_owned(), ..Caller::internal() },
             settings: Settings::default(),
+            broker_files: BrokerFileReports::default(),
         }
     }
 }
@@ -92,8 +95,9 @@ impl ReadFixture {
 
     /// The context of a read in this version.
     pub(crate) fn read_context(&self, version: i16) -> ReadContext<'_> {
-        let Self { image, quorum, caller, settings } = self;
-        ReadContext { image, quorum, caller, settings, version, random: || RandomSource::seeded(1) }
+        let Self { image, quorum, caller, settings, broker_files } = self;
+        let random = || RandomSource::seeded(1);
+        ReadContext { image, quorum, caller, settings, broker_files, version, random }
     }
 
     /// The response as a client of this version decodes it.

@@ -22,6 +22,9 @@ use crate::time_and_random::Clock;
 /// The client configuration and its certificates are read again after this time.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Why there is no [`BrokerConnector`].
+pub(crate) const NO_CONNECTIONS: &str = "yakt.moves.sizes is false";
+
 /// Opens connections to brokers. Clones share the client configuration.
 #[derive(Clone)]
 pub(crate) struct BrokerConnector {

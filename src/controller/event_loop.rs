@@ -23,7 +23,6 @@ use crate::feed::observers::Observers;
 use crate::locks::lock;
 use crate::metrics::Metrics;
 use crate::rules::block_registration_on_divergence::BrokerLogPositions;
-use crate::rules::configs::broker_values::ReportedFiles;
 use crate::rules::leader_soft_state::ElectionState;
 use crate::rules::mutation_quota::QuotaBuckets;
 use crate::rules::replica_logs::ReplicaLogs;
@@ -60,7 +59,6 @@ pub struct ControllerLoop {
     election_state: SharedElectionState,
     observers: Arc<Observers>,
     voter_changes: VoterChangeOrigins,
-    broker_files: Option<watch::Receiver<Arc<ReportedFiles>>>,
     /// Whether `QuorumController` was notified of diverged brokers.
     has_reported_divergence: bool,
     loop_metrics: ControllerMetrics,
@@ -112,7 +110,6 @@ impl ControllerLoop {
                 election_state: Arc::default(),
                 observers: Arc::default(),
                 voter_changes: VoterChangeOrigins::default(),
-                broker_files: None,
                 has_reported_divergence: false,
                 loop_metrics,
                 operator_log: OperatorLog::default(),
@@ -137,12 +134,6 @@ impl ControllerLoop {
     /// Lets the history name who has changed the voters.
     pub(crate) fn with_voter_changes(mut self, origins: VoterChangeOrigins) -> Self {
         self.voter_changes = origins;
-        self
-    }
-
-    /// Lets decisions see what brokers have reported of their files.
-    pub(crate) fn with_broker_files(mut self, files: watch::Receiver<Arc<ReportedFiles>>) -> Self {
-        self.broker_files = Some(files);
         self
     }
 
@@ -303,9 +294,6 @@ impl ControllerLoop {
     /// Decides as many requests as one step has time for.
     fn decide_requests(&mut self) {
         self.step_broker_logs();
-        if let Some(files) = &self.broker_files {
-            self.controller.set_broker_files(files.borrow().clone());
-        }
         let end_offset = |it: &QuorumController| it.ahead().map_or(0, |image| image.end_offset());
         let first_offset = end_offset(&self.controller);
         let now = self.step_time();

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::large_reads::LargeReadQueue;
-use super::operation::{Operation, OperationRun};
+use super::operation::{BROKERS_WAIT_MAX, Operation, OperationRun};
 use crate::api::yakt_only::MaintenanceRequest;
 use crate::api::yakt_only::required_acls::ClusterPermissions;
 use crate::feed::PublishedState;
@@ -16,13 +16,11 @@ use crate::rules::Decision;
 use crate::rules::maintenance::broker_reliability::{BrokerDoubt, BrokerDoubts, RequestMark};
 use crate::rules::maintenance::demotion_report::DemotionReport;
 use crate::rules::maintenance::doubts_for_stop;
+use crate::rules::maintenance::min_isr_lookup::depends_on_broker_files;
 use crate::rules::maintenance::stop_check::{StopCheck, StopReport, is_broker};
 
 /// Longest wait for the other voters, beside two of Raft's heartbeats. The leader publishes their positions once a second.
 const VOTERS_WAIT_MAX: Duration = Duration::from_secs(3);
-/// Longest wait for the brokers. It covers two of Kafka's heartbeat intervals, because the first heartbeat may be sent before
-/// the broker has applied the newest record. Commands wait ten seconds for a response.
-const BROKERS_WAIT_MAX: Duration = Duration::from_secs(6);
 /// Pause between two looks at the heartbeats.
 const BROKERS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const OLDER_LEADER: &str =
@@ -160,6 +158,9 @@ async fn check_stop<O: Operation>(
     let deadline = Instant::now() + VOTERS_WAIT_MAX + 2 * heartbeat;
     // The report names the voters that have not responded in time.
     let _ = timeout_at(deadline, published_state.wait_for(is_enough)).await;
+    if needs_brokers && depends_on_broker_files(&run.router.published.borrow().image) {
+        run.wait_for_broker_files(started_at + BROKERS_WAIT_MAX).await;
+    }
     let doubts = match needs_brokers {
         true => wait_for_brokers(run, arrival, started_at + BROKERS_WAIT_MAX).await?,
         false => BrokerDoubts::new(),

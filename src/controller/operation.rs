@@ -7,10 +7,12 @@
 use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
 
 use super::ChangeSource;
 use super::forwarded_request_codec::{encode_report, encode_result};
@@ -28,8 +30,15 @@ use crate::api::yakt_only::{
 use crate::api::{AnyResponse, AnyWriteRequest};
 use crate::ids::Offset;
 use crate::refusal::{self, Refusal};
+use crate::rules::configs::broker_values::BrokerValues;
 use crate::rules::offline_partitions::election_plan::ElectRequest;
 use crate::rules::{Caller, Decision, DecisionContext, ReadContext};
+
+/// Longest wait of an operation for the brokers. It covers two of Kafka's heartbeat intervals, because the first heartbeat may
+/// be sent before the broker has applied the newest record. Commands wait ten seconds for a response.
+pub(super) const BROKERS_WAIT_MAX: Duration = Duration::from_secs(6);
+/// Pause between two looks at the files that brokers have reported.
+const FILES_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A request with a report. It is sent as the JSON `{name: request}`, and answered with `{REPORT_NAME: report}`.
 pub(crate) trait Operation: Serialize + Send + Sync + Sized + 'static {
@@ -179,6 +188,18 @@ impl<O: Operation> OperationRun<O> {
     /// Submits a request for the decision of a [`YaktRequest`].
     pub(super) async fn submit(&self, request: YaktRequest) -> Result<YaktResponse, Refusal> {
         YaktResponse::of(Ok(Box::new(self.decide(move |_, ctx| request.decide(ctx)).await?)))
+    }
+
+    /// Waits until each running broker has reported its file or failed to, but not beyond the deadline.
+    pub(super) async fn wait_for_broker_files(&self, deadline: Instant) {
+        let is_pending = || {
+            let state = Arc::clone(&self.router.published.borrow());
+            let view = view(&state, &self.router.settings, &self.caller, 0);
+            state.broker_files.request() && BrokerValues::of(&view).has_pending_file()
+        };
+        while is_pending() && Instant::now() < deadline {
+            sleep(FILES_POLL_INTERVAL).await;
+        }
     }
 
     /// Reads the published state on the thread of this queue.

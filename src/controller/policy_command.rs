@@ -2,8 +2,10 @@
 
 use std::sync::LazyLock;
 
+use tokio::time::Instant;
+
 use super::large_reads::LargeReadQueue;
-use super::operation::{Operation, OperationRun};
+use super::operation::{BROKERS_WAIT_MAX, Operation, OperationRun};
 use crate::api::yakt_only::required_acls::ClusterPermissions;
 use crate::api::yakt_only::{PolicyRequest, YaktRequest};
 use crate::refusal::Refusal;
@@ -34,6 +36,8 @@ impl Operation for PolicyRequest {
     async fn preview(run: &OperationRun<Self>) -> Result<(PolicyReport, ()), Refusal> {
         // Followers of older releases make their own report.
         let Some(listing) = run.operation.listing.clone() else { return Ok(Default::default()) };
+        // Rules judge the defaults of the brokers, also in a dry run before the first rule is stored.
+        run.wait_for_broker_files(Instant::now() + BROKERS_WAIT_MAX).await;
         // The report must know the topics that were just created.
         run.submit(YaktRequest::Nothing).await?;
         let report = run.read(&REPORT_QUEUE, move |request, view| request.preview(view, &listing));

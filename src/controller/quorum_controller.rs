@@ -51,9 +51,9 @@ use crate::controller::task_schedule::TaskSchedule;
 use crate::controller::{QuorumEvent, RecordOrigin};
 use crate::ids::{BrokerId, Epoch, QuorumView};
 use crate::image::Image;
+use crate::observations::broker_files::BrokerFileReports;
 use crate::records::Record;
 use crate::refusal;
-use crate::rules::configs::broker_values::ReportedFiles;
 use crate::rules::replica_logs::ReplicaLogs;
 use crate::rules::{Caller, DecisionContext, LeaderSoftState, ReadContext, crashed_brokers};
 use crate::settings::Settings;
@@ -84,6 +84,7 @@ struct LocalNode {
     next_proposal_id: u64,
     /// `None` if nothing asks brokers about their logs.
     replica_logs: Option<Arc<ReplicaLogs>>,
+    broker_files: BrokerFileReports,
 }
 
 /// The controller during a step in which this node leads.
@@ -202,6 +203,7 @@ impl QuorumController {
             task_caller,
             next_proposal_id: 1,
             replica_logs: None,
+            broker_files: BrokerFileReports::default(),
         };
         Self { node, leader: None }
     }
@@ -212,11 +214,10 @@ impl QuorumController {
         }
     }
 
-    /// Sets what the next decisions know of the files of brokers.
-    pub(super) fn set_broker_files(&mut self, files: Arc<ReportedFiles>) {
-        if let Some(leader) = &mut self.leader {
-            leader.soft_state.broker_files = files;
-        }
+    /// Lets decisions see what brokers have reported of their files.
+    pub(crate) fn with_broker_files(mut self, files: BrokerFileReports) -> Self {
+        self.node.broker_files = files;
+        self
     }
 
     /// Sets what brokers have answered about the logs of offline partitions. From the first call on, elections without a
@@ -340,6 +341,7 @@ impl ActiveController<'_> {
             quorum: &self.node.quorum,
             caller,
             settings: &self.node.settings,
+            broker_files: &self.node.broker_files,
             version,
             random: RandomSource::from_entropy,
         };

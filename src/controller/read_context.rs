@@ -12,7 +12,7 @@ pub fn view<'a>(
     caller: &'a Caller,
     version: i16,
 ) -> ReadContext<'a> {
-    let image = &published_state.image;
-    let quorum = &published_state.quorum;
-    ReadContext { image, quorum, caller, settings, version, random: RandomSource::from_entropy }
+    let PublishedState { image, quorum, broker_files, .. } = published_state;
+    let random = RandomSource::from_entropy;
+    ReadContext { image, quorum, caller, settings, broker_files, version, random }
 }

@@ -8,6 +8,7 @@ use super::snapshot_file::{Snapshot, SnapshotId};
 use super::stale_state_guard::AwaitedSnapshots;
 use crate::ids::{BrokerId, Epoch, Offset, QuorumView, Uuid, Voter};
 use crate::image::Image;
+use crate::observations::broker_files::BrokerFileReports;
 use crate::time_and_random::Ticks;
 
 /// One consistent state of this node, replaced as a whole. Clones take constant time.
@@ -28,6 +29,8 @@ pub struct PublishedState {
     pub snapshots_loaded: u64,
     /// When a majority last acknowledged this leader. Updated without a new publication.
     pub contact: QuorumContact,
+    /// What brokers have reported of their files. Updated without a new publication.
+    pub broker_files: BrokerFileReports,
     /// The leader of the new Kafka controllers after a migration, once it is known.
     pub successor: Option<SuccessorQuorum>,
     /// Which controllers have another metadata log of this cluster, and what to do: a sentence without its full stop.

@@ -1,8 +1,8 @@
 //! The configuration that brokers apply, as far as this node knows it.
 //!
 //! Dynamic configurations are in the metadata, but the file of a broker is not. So this node sends DescribeConfigs to each
-//! broker when a request needs its values ([`file_cache`]). Without a response, a value that depends on the file is an
-//! assumption, and the responses of the HTTP API mark it.
+//! broker when a request needs its values ([`file_cache`]). Without a response, a value that depends on the file is
+//! unknown. The HTTP API then gives the reason, and no value.
 
 mod broker_file;
 mod file_cache;
@@ -14,7 +14,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 pub(crate) use broker_file::BrokerFile;
-pub(crate) use file_cache::BrokerFileCache;
+pub(crate) use file_cache::{BrokerFileCache, NO_RESPONSE_YET};
 
 use crate::api::describe_configs::{configs_applied_by_brokers, effective_layers};
 use crate::ids::{BrokerId, ConfigResource};
@@ -27,7 +27,7 @@ use crate::rules::configs::{ConfigLayers, ConfigSource, MIN_INSYNC_REPLICAS, ove
 /// The file of each broker, or the reason why it is unknown.
 pub(crate) type BrokerFiles = BTreeMap<BrokerId, Result<Arc<BrokerFile>, String>>;
 
-/// Why a value is only assumed.
+/// Why there is no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]
 pub(crate) enum Assumption {
     /// Brokers apply different values.
@@ -56,7 +56,8 @@ pub(crate) fn brokers_with_unknown_file(files: &BrokerFiles) -> Vec<UnknownFileJ
 /// The value of a key for topics that do not set it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct InheritedValue {
-    /// The value of the first broker; if no broker's is known, that of a broker with this node's file.
+    /// The value of the first broker; if no broker's is known, that of a broker with this node's file. Responses show only
+    /// [`Self::known_value`].
     pub(crate) value: Option<String>,
     pub(crate) source: ConfigSource,
     /// `None`: the value is known.
@@ -172,7 +173,12 @@ impl BrokerFile {
 }
 
 impl InheritedValue {
-    /// The value for this topic, and why it is only assumed. `self` is the inherited value of the key `name`.
+    /// The value, unless it is only assumed.
+    pub(crate) fn known_value(&self) -> Option<&str> {
+        self.value.as_deref().filter(|_| self.assumption.is_none())
+    }
+
+    /// The value for this topic, or why it is not known. `self` is the inherited value of the key `name`.
     pub(crate) fn value_for_topic<'a>(
         &'a self,
         image: &'a Image,
@@ -181,13 +187,14 @@ impl InheritedValue {
     ) -> (Option<&'a str>, Option<Assumption>) {
         match image.config_value(&ConfigResource::topic(topic), name) {
             Some(value) => (Some(value), None),
-            None => (self.value.as_deref(), self.assumption),
+            None => (self.known_value(), self.assumption),
         }
     }
 
-    /// `min.insync.replicas` of this topic. `self` is the inherited value of that key.
+    /// The `min.insync.replicas` by which the conditions of this topic's partitions are judged. `self` is the inherited value
+    /// of that key.
     pub(crate) fn min_isr(&self, image: &Image, topic: &str) -> i32 {
-        let (value, _) = self.value_for_topic(image, topic, MIN_INSYNC_REPLICAS);
-        value.and_then(|text| text.trim().parse().ok()).unwrap_or(1)
+        let own_value = image.config_value(&ConfigResource::topic(topic), MIN_INSYNC_REPLICAS);
+        own_value.or(self.value.as_deref()).and_then(|text| text.trim().parse().ok()).unwrap_or(1)
     }
 }

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use super::BrokerFileCache;
+use super::broker_files::collect_broker_files;
 use super::broker_sizes::LogDirsClient;
 use crate::controller::BoxedFuture;
 use crate::controller::cluster_health_monitor::HealthMonitor;
@@ -31,6 +33,7 @@ pub(crate) fn start_read_only_router(
     observations: &Arc<NodeObservations>,
 ) -> (LeaderRouter, ControllerHandle) {
     let size_source = LogDirsClient::new_size_source(&settings, observations, &clock);
+    tokio::spawn(collect_broker_files(published.clone(), BrokerFileCache::new(&settings)));
     start_read_only_controller(published, settings, clock, size_source)
 }
 

@@ -26,7 +26,7 @@ use crate::wire::dispatch::Dispatcher;
 use crate::wire::envelope::encode_versioned_response;
 use crate::wire::outcome::RequestOutcome;
 use crate::wire::pending_request::ResponseFormat;
-use crate::wire::{BoundListener, KafkaListeners, WireContext, start_with_broker_settings};
+use crate::wire::{BoundListener, KafkaListeners, WireContext, start_with_brokers};
 
 /// Responses that may contain more topics and partitions than this are created in the queue of the largest reads. Smaller
 /// ones never wait for that queue.
@@ -107,13 +107,13 @@ pub fn start(
     context: WireContext,
     security: ConnectionSecurity,
 ) -> Result<KafkaListeners> {
-    start_with_broker_settings(listeners, context, security, None)
+    start_with_brokers(listeners, context, security, None)
 }
 
 impl Dispatcher {
     /// A dispatcher with these interfaces and a new memory budget.
     pub fn new(context: WireContext, security: ConnectionSecurity) -> Self {
-        Self::with_broker_settings(context, security, None)
+        Self::with_brokers(context, security, None)
     }
 }
 

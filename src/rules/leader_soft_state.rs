@@ -64,8 +64,6 @@ pub struct LeaderSoftState {
     pub(crate) replica_logs: Option<std::sync::Arc<super::replica_logs::ReplicaLogs>>,
     /// When Kafka would have read a changed `unclean.leader.election.enable`.
     pub(crate) unclean_checks: super::offline_partitions::unclean_setting::UncleanChecks,
-    /// What the brokers have reported of their files, while a topic is protected.
-    pub(crate) broker_files: std::sync::Arc<super::configs::broker_values::ReportedFiles>,
 }
 
 /// The part of the soft state that elections after an outage depend on. It is cheap to clone, so

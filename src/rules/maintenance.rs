@@ -25,6 +25,8 @@ pub mod stop_check;
 mod stop_effect;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod unknown_minimum_tests;
 
 use super::DecisionContext;
 use crate::ids::BrokerId;

@@ -55,6 +55,8 @@ mod maintenance_tests;
 mod planner_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod unknown_minimum_tests;
 
 use std::collections::BTreeMap;
 

@@ -52,12 +52,6 @@ pub fn unfenced_racks(image: &Image) -> Racks {
     brokers_by_rack(image, &BTreeSet::new(), |broker| !broker.fenced)
 }
 
-/// The number of brokers with a session that can get new replicas, including fenced ones.
-pub(crate) fn count_usable_session_brokers(image: &Image) -> usize {
-    brokers_by_rack(image, &BTreeSet::new(), |broker| !image.is_sessionless(broker.id))
-        .broker_count()
-}
-
 fn brokers_by_rack(
     image: &Image,
     fencing_ids: &BTreeSet<BrokerId>,

@@ -85,6 +85,7 @@ impl Racks {
     }
 
     /// The number of brokers, including fenced ones.
+    #[cfg(test)]
     pub(super) fn broker_count(&self) -> usize {
         self.broker_count
     }

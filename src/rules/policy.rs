@@ -33,13 +33,11 @@ use regex::bytes::RegexSet;
 use super::ReadContext;
 use super::cached_value::CachedValue;
 use super::config_keys::POLICY_PREFIXES;
-use super::configs::{Overrides, cluster_defaults};
 use super::stored_features::{StoredFeature, StoredState};
 use crate::features::gate;
 use crate::ids::BrokerId;
 use crate::image::{ConfigurationImage, Image};
 use rule::PolicyRule;
-use values::TopicDefaultValues;
 
 pub use rule::PolicyMode;
 
@@ -59,7 +57,7 @@ pub const MIGRATION_WARNING: &str = "this cluster has topic policies or protecte
 /// The lines of a file of rules: `RULE.FIELD` and its value.
 pub type PolicyEntries = BTreeMap<String, String>;
 
-/// The compiled rules, kept until the stored state or a default for all brokers changes.
+/// The compiled rules, kept until the stored state changes.
 pub type PolicyCache = CachedValue<ConfigurationImage, TopicPolicy>;
 
 /// The stored rules, compiled.
@@ -68,7 +66,6 @@ pub struct TopicPolicy {
     rules: Vec<PolicyRule>,
     /// The expressions of all rules, so that one pass over a name finds all matches.
     patterns: RegexSet,
-    defaults: TopicDefaultValues,
     /// What it was compiled from. They have the names of the protected topics.
     configs: [Option<ConfigurationImage>; 2],
     /// Stored entries that this release cannot read, each with the reason. They are not enforced.
@@ -77,27 +74,22 @@ pub struct TopicPolicy {
 
 impl TopicPolicy {
     /// Compiles the rules of this image.
-    pub fn of(view: &ReadContext<'_>) -> Self {
-        let entries = stored_entries(view.image);
+    pub fn of(image: &Image) -> Self {
+        let entries = stored_entries(image);
         let rule::CompiledRules { rules, patterns, errors } = rule::compile_rules(&entries);
         Self {
             rules,
             patterns,
-            defaults: TopicDefaultValues::new(
-                view,
-                &Overrides::new(),
-                &cluster_defaults(view.image),
-            ),
-            configs: StoredState::of(view.image).configs().map(|config| config.cloned()),
+            configs: StoredState::of(image).configs().map(|config| config.cloned()),
             unreadable: errors,
         }
     }
 
     /// Works like `of`, but from a cache. `None` if there is neither a rule nor a protected topic.
-    pub fn from_cache(view: &ReadContext<'_>, cache: &PolicyCache) -> Option<Arc<Self>> {
-        let configs = StoredState::of(view.image).configs();
-        let key = configs.into_iter().flatten().next().filter(|_| has_policy(view.image))?;
-        let cached_policy = || cache.get(key.clone(), || Self::of(view));
+    pub fn from_cache(image: &Image, cache: &PolicyCache) -> Option<Arc<Self>> {
+        let configs = StoredState::of(image).configs();
+        let key = configs.into_iter().flatten().next().filter(|_| has_policy(image))?;
+        let cached_policy = || cache.get(key.clone(), || Self::of(image));
         // The key is only one of the two configurations.
         if cached_policy().configs.each_ref().map(Option::as_ref) != configs {
             cache.clear();
@@ -136,14 +128,6 @@ impl TopicPolicy {
 /// Whether the image has a rule or a protected topic.
 pub fn has_policy(image: &Image) -> bool {
     POLICY_PREFIXES.iter().any(|prefix| StoredState::of(image).has_prefix(prefix))
-}
-
-/// Whether a topic is protected by name, or a rule has the field `protect`.
-pub(crate) fn may_protect_topics(image: &Image) -> bool {
-    let is_protect =
-        |key: &str| key.split_once('.').is_some_and(|(_, field)| field == rule::PROTECT);
-    StoredState::of(image).has_prefix(PROTECTED_PREFIX)
-        || entries_with_prefix(image, RULE_PREFIX).any(|(key, _)| is_protect(key))
 }
 
 /// The key that protects this topic by name.

@@ -7,6 +7,7 @@
 use crate::features;
 use crate::ids::{BrokerId, ConfigResource, Endpoint, Millis, QuorumView, TopicId, Uuid, Voter};
 use crate::image::Image;
+use crate::observations::broker_files::{BrokerFileReports, ReportedFile, ReportedFiles};
 use crate::records::control::ControlRecord;
 use crate::records::{
     BrokerEndpoint, BrokerFeature, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
@@ -30,6 +31,7 @@ pub(crate) struct TestCluster {
     pub(crate) image: Image,
     pub(crate) soft_state: LeaderSoftState,
     pub(crate) settings: Settings,
+    pub(crate) broker_files: BrokerFileReports,
     pub(crate) quorum: QuorumView,
     pub(crate) caller: Caller,
     pub(crate) now: Millis,
@@ -54,6 +56,7 @@ impl TestCluster {
         let mut fixture = Self {
             image: Image::default(),
             soft_state: LeaderSoftState::default(),
+            broker_files: BrokerFileReports::default(),
             settings: Settings {
                 cluster_id: CLUSTER_ID.to_owned(),
                 node_id: NODE,
@@ -228,6 +231,20 @@ impl TestCluster {
         self.commit_records(records, &[]);
     }
 
+    /// Lets a broker report Kafka's defaults, except for these `TOPIC_KEY=VALUE`.
+    pub(crate) fn report_file(&self, id: i32, spec: &'static str) {
+        let keys = super::config_keys::TOPIC.iter();
+        let defaults = keys.filter_map(|key| Some((key.name, key.default?)));
+        let entries = defaults.chain(spec.split_whitespace().filter_map(|it| it.split_once('=')));
+        let file = ReportedFile {
+            broker_epoch: self.image.broker(BrokerId(id)).expect("it is registered").epoch,
+            values: Ok(entries.map(|(key, value)| (key, value.to_owned())).collect()),
+        };
+        let mut files = ReportedFiles::clone(&self.broker_files.current());
+        files.insert(BrokerId(id), file);
+        self.broker_files.replace(files);
+    }
+
     /// The context of a decision in this request version.
     pub(crate) fn decision_context(&self, version: i16) -> DecisionContext<'_> {
         let Self { image, soft_state, settings, quorum, caller, now, ticks, random, .. } = self;
@@ -236,6 +253,7 @@ impl TestCluster {
             quorum,
             caller,
             settings,
+            broker_files: &self.broker_files,
             version,
             random: || RandomSource::seeded(1),
         };

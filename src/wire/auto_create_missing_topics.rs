@@ -1,8 +1,8 @@
 //! Creates missing topics that a read names and that a broker would create for it, before the read is
 //! answered. It sends CreateTopics ([`auto_topic_creation`]) like any other write, with the client as the
-//! caller. For internal topics the caller is the node itself.
+//! caller. Internal topics are left to a broker (`internal_topic_requests.rs`).
 //!
-//! The brokers' settings decide whether and how other topics are created ([`BrokerCreationSettings`]). They are requested
+//! The brokers' settings decide whether and how a topic is created ([`CreationSettings`]). They are requested
 //! when a client first names a missing topic, so no other read waits for a broker.
 //!
 //! Independent of the number of clients, a node requests each name only once at a time, and few names at
@@ -17,7 +17,8 @@ use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::{CreateTopicsRequest, TopicName};
 use kafka_protocol::protocol::Encodable;
 
-use crate::api::auto_topic_creation::{self, BrokerCreationSettings};
+use crate::api::auto_topic_creation::{self, CreationSettings, unknown_settings_text};
+use crate::api::internal_topics::InternalTopic;
 use crate::api::{AnyReadRequest, erase};
 use crate::controller::BoxedFuture;
 use crate::controller::kafka_request::KafkaRequest;
@@ -25,10 +26,11 @@ use crate::feed::PublishedState;
 use crate::ids::ApiKey;
 use crate::image::Image;
 use crate::locks::lock;
-use crate::rules::{Caller, CallerKind, ReadContext, topic_names};
+use crate::rules::{Caller, ReadContext};
 use crate::settings::Settings;
 
 use super::context::WireContext;
+use super::internal_topic_requests::InternalTopicRequests;
 
 /// Most topics that this node creates at a time for its clients.
 const PENDING_TOPICS_MAX: usize = 1_000;
@@ -36,21 +38,34 @@ const PENDING_TOPICS_MAX: usize = 1_000;
 /// How long a client waits for a topic before the response says that it does not exist yet.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Asks the running brokers for their settings.
-pub(crate) trait BrokerSettingsSource: Send + Sync {
-    /// What they have reported so far; `None` if none has. It starts the requests that are due.
-    fn known_settings(&self, image: &Image) -> Option<BrokerCreationSettings>;
+/// Asks the unfenced Kafka brokers.
+pub(crate) trait RunningBrokers: Send + Sync {
+    /// The settings by what they have reported so far, and the cause if none has and a request has failed. It starts the
+    /// requests that are due.
+    fn creation_settings(&self, image: &Image) -> (CreationSettings, Option<String>);
     /// Ends when the first request to each of them has ended, and at the latest after 2 s.
     fn first_answers(&self, image: &Image) -> BoxedFuture<()>;
+    /// Makes one of them create this topic. The error is the cause for which none could be asked.
+    fn request_internal_topic(
+        &self,
+        image: &Image,
+        topic: InternalTopic,
+    ) -> BoxedFuture<Result<(), String>>;
 }
 
-/// The missing topics of a read, as this node would create them by its own settings. It is empty if the caller may create
-/// none of them.
-pub(super) struct MissingTopics(Vec<CreatableTopic>);
+/// The missing topics of a read.
+pub(super) enum MissingTopics {
+    /// As this node would create them by its own settings. It is empty if the caller may create none of them.
+    Ordinary(Vec<CreatableTopic>),
+    Internal(InternalTopic),
+}
 
 impl MissingTopics {
     /// `None` if this read would create no topic, regardless of the client's permissions.
     pub(super) fn find(request: &dyn AnyReadRequest, view: &ReadContext<'_>) -> Option<Self> {
+        if let Some(topic) = request.missing_internal_topic(view) {
+            return Some(Self::Internal(topic));
+        }
         let topics = request.topics_to_create(view);
         // The brokers' settings also decide which error a caller without the permission gets.
         let lacks_only_permission = || {
@@ -59,20 +74,24 @@ impl MissingTopics {
                     .topics_to_create(&ReadContext { caller: &Caller::internal(), ..*view })
                     .is_empty()
         };
-        (!topics.is_empty() || lacks_only_permission()).then_some(Self(topics))
+        (!topics.is_empty() || lacks_only_permission()).then_some(Self::Ordinary(topics))
     }
 }
 
 /// Creates the missing topics for the clients of this node.
 pub(super) struct TopicCreator {
     pending_creations: Arc<PendingTopicCreations>,
-    /// `None`: this node's own settings decide.
-    broker_settings: Option<Arc<dyn BrokerSettingsSource>>,
+    /// `None`: no broker is asked, and this node's own settings decide.
+    brokers: Option<Arc<dyn RunningBrokers>>,
+    internal_topic_requests: InternalTopicRequests,
+    /// Why the settings of the brokers were unknown at the last request. Each cause is logged once.
+    unknown_settings_cause: Mutex<Option<String>>,
     /// This node's settings, as they apply while the brokers forbid automatic creation.
     settings_without_creation: Arc<Settings>,
 }
 
 /// What has become of the missing topics of a read.
+#[derive(Default)]
 pub(super) struct CreationResult {
     /// Whether CreateTopics was sent.
     pub(super) was_requested: bool,
@@ -81,40 +100,49 @@ pub(super) struct CreationResult {
 }
 
 impl TopicCreator {
-    pub(super) fn new(
-        settings: &Settings,
-        broker_settings: Option<Arc<dyn BrokerSettingsSource>>,
-    ) -> Self {
+    pub(super) fn new(settings: &Settings, brokers: Option<Arc<dyn RunningBrokers>>) -> Self {
         let settings_without_creation =
             Arc::new(Settings { auto_create_topics_enable: false, ..settings.clone() });
-        Self { pending_creations: Arc::default(), broker_settings, settings_without_creation }
+        Self {
+            pending_creations: Arc::default(),
+            brokers,
+            internal_topic_requests: InternalTopicRequests::default(),
+            unknown_settings_cause: Mutex::default(),
+            settings_without_creation,
+        }
     }
 
     /// Creates those of these topics that the settings allow, and that no other request is creating.
     pub(super) async fn create_topics(
         &self,
-        MissingTopics(mut topics): MissingTopics,
+        missing_topics: MissingTopics,
         context: &WireContext,
         state: &PublishedState,
         kafka_request: &KafkaRequest,
     ) -> CreationResult {
-        let source = self.broker_settings.as_deref();
-        let source = source.filter(|_| auto_topic_creation::depends_on_brokers(&context.settings));
-        if let Some(source) = source
-            && topics.iter().any(|topic| !topic_names::is_internal(&topic.name))
-        {
-            source.first_answers(&state.image).await;
-        }
+        let mut topics = match missing_topics {
+            MissingTopics::Ordinary(topics) => topics,
+            MissingTopics::Internal(topic) => {
+                if let Some(brokers) = self.brokers.as_deref() {
+                    self.internal_topic_requests.request(topic, brokers, &context.published).await;
+                }
+                return CreationResult::default();
+            }
+        };
         let mut settings_for_response = None;
-        // The brokers may have changed during the wait.
-        let newest_state = Arc::clone(&context.published.borrow());
-        if let Some(brokers) = source.and_then(|it| it.known_settings(&newest_state.image)) {
-            let brokers = brokers.without_keys_of(&context.settings);
-            brokers.apply_to(&mut topics);
-            settings_for_response =
-                (!brokers.is_enabled).then(|| Arc::clone(&self.settings_without_creation));
+        if let Some(brokers) = &self.brokers {
+            if !topics.is_empty() {
+                brokers.first_answers(&state.image).await;
+            }
+            // The brokers may have changed during the wait.
+            let newest_state = Arc::clone(&context.published.borrow());
+            let (settings, cause) = brokers.creation_settings(&newest_state.image);
+            settings.apply_to(&mut topics);
+            if !settings.is_enabled {
+                settings_for_response = Some(Arc::clone(&self.settings_without_creation));
+            }
+            self.note_unknown_settings(cause.filter(|_| !settings.is_enabled));
         }
-        drop(newest_state);
 
         let _guard = self.pending_creations.begin_creation(&mut topics);
         let request = (!topics.is_empty()).then(|| create_topics_request(topics, kafka_request));
@@ -124,6 +152,13 @@ impl TopicCreator {
         let response = context.leader.write(kafka_request, erase(request));
         let _ = tokio::time::timeout(WAIT_TIMEOUT, response).await;
         CreationResult { was_requested: true, settings_for_response }
+    }
+
+    fn note_unknown_settings(&self, cause: Option<String>) {
+        let Some(cause) = cause else { return };
+        if lock(&self.unknown_settings_cause).replace(cause.clone()).as_ref() != Some(&cause) {
+            tracing::warn!("{}", unknown_settings_text(&cause));
+        }
     }
 }
 
@@ -165,12 +200,7 @@ fn create_topics_request(
     let request = request.with_timeout_ms(WAIT_TIMEOUT.as_millis() as i32);
     let mut body = BytesMut::new();
     request.encode(&mut body, version).ok()?;
-    let are_internal = request.topics.iter().all(|topic| topic_names::is_internal(&topic.name));
-    let caller = if are_internal {
-        Arc::new(Caller::clone(&kafka_request.caller).with_kind(CallerKind::Node))
-    } else {
-        Arc::clone(&kafka_request.caller)
-    };
+    let caller = Arc::clone(&kafka_request.caller);
     Some((
         request,
         KafkaRequest { api: ApiKey::CreateTopics, version, body: body.freeze(), caller },

@@ -20,7 +20,7 @@ use crate::security::ConnectionSecurity;
 
 use super::authorization;
 use super::authorize_controller_requests::ControllerAccess;
-use super::auto_create_missing_topics::BrokerSettingsSource;
+use super::auto_create_missing_topics::RunningBrokers;
 use super::broker_watch::BrokerWatch;
 use super::classify_request;
 use super::classify_request::{ParsedRequest, RequestTarget};
@@ -63,17 +63,17 @@ pub struct Dispatcher {
 
 impl Dispatcher {
     /// Works like `new`, with a source of the brokers' settings for the automatic creation of topics.
-    pub(crate) fn with_broker_settings(
+    pub(crate) fn with_brokers(
         context: WireContext,
         security: ConnectionSecurity,
-        broker_settings: Option<Arc<dyn BrokerSettingsSource>>,
+        brokers: Option<Arc<dyn RunningBrokers>>,
     ) -> Self {
         let context = authorization::with_authorization(context);
         let frame_bytes_max = usize::try_from(context.settings.socket_request_max_bytes);
         let budget = MemoryBudget::of(BIG_BYTES_MAX);
         let logins = pre_auth_responses::sasl_shared_state(&context);
         Self {
-            reads: ReadHandler::new(context.clone(), broker_settings),
+            reads: ReadHandler::new(context.clone(), brokers),
             broker_watch: context
                 .settings
                 .yakt_crash_detection_enable

@@ -20,7 +20,7 @@ use crate::metrics::CloseReason;
 use crate::settings::Settings;
 
 use super::authorization;
-use super::auto_create_missing_topics::{BrokerSettingsSource, MissingTopics, TopicCreator};
+use super::auto_create_missing_topics::{MissingTopics, RunningBrokers, TopicCreator};
 use super::connection::OUT_BYTES_MAX;
 use super::context::{WireContext, read_context};
 use super::memory_budget::MemoryBudget;
@@ -103,13 +103,10 @@ struct ExaminedRead {
 }
 
 impl ReadHandler {
-    pub(super) fn new(
-        context: WireContext,
-        broker_settings: Option<Arc<dyn BrokerSettingsSource>>,
-    ) -> Self {
+    pub(super) fn new(context: WireContext, brokers: Option<Arc<dyn RunningBrokers>>) -> Self {
         let lines = ReadLines::new();
         let aside = lines.large_reads.permits();
-        let topic_creator = TopicCreator::new(&context.settings, broker_settings);
+        let topic_creator = TopicCreator::new(&context.settings, brokers);
         Self { shared: Arc::new(SharedReadState { context, lines, topic_creator }), aside }
     }
 

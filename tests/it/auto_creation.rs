@@ -1,12 +1,19 @@
-//! The settings of the brokers decide whether a Metadata request at a controller creates a missing topic.
+//! The settings of the brokers decide whether a Metadata request at a controller creates a missing topic, and only brokers
+//! create the internal topics.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::describe_groups_response::DescribedGroup;
+use kafka_protocol::messages::find_coordinator_response::Coordinator;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{MetadataRequest, TopicName};
+use kafka_protocol::messages::{
+    DescribeGroupsResponse, FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest,
+    TopicName,
+};
+use kafka_protocol::protocol::Encodable;
 use tempfile::TempDir;
 use testkit::node::{CLUSTER, Node};
 use tokio::net::TcpSocket;
@@ -21,7 +28,7 @@ use crate::requests::{self, str_bytes};
 const KEY: &str = "auto.create.topics.enable";
 const FORBIDS: &[(&str, &str, i8)] = &[(KEY, "false", FILE)];
 
-/// One controller. Its brokers send one heartbeat, and answer only DescribeConfigs.
+/// One controller. Its brokers send one heartbeat, and answer each request with a prepared body.
 struct Site {
     node: Node,
     directory: TempDir,
@@ -69,10 +76,20 @@ impl Site {
         Some((topic.partitions.len(), topic.partitions[0].replica_nodes.len()))
     }
 
-    fn doctor_finding(&self) -> String {
+    /// Asks for the coordinator of a group, and returns the error code.
+    fn ask_for_coordinator(&self) -> i16 {
+        let request =
+            FindCoordinatorRequest::default().with_coordinator_keys(vec!["billing".into()]);
+        self.node.send_request(&request, 4).coordinators[0].error_code
+    }
+
+    fn doctor_finding(&self, subject: &str) -> String {
         let output = yakt_command(self.directory.path(), &["doctor", "node.properties"]).output();
         let text = successful_stdout(output.unwrap());
-        text.lines().find(|line| line.contains(KEY)).unwrap_or_else(|| panic!("{text}")).to_owned()
+        text.lines()
+            .find(|line| line.contains(subject))
+            .unwrap_or_else(|| panic!("{text}"))
+            .to_owned()
     }
 }
 
@@ -85,20 +102,19 @@ fn topic_is_not_created_if_a_broker_forbids_that() {
     site.node.send_request(&MetadataRequest::default().with_topics(None), 12);
     assert_eq!(request_counts(), [0, 0], "only a missing topic needs the settings");
     assert_eq!(["odrers", "oders"].map(|name| site.created_topic(name)), [None, None]);
-    assert_eq!(site.created_topic("__consumer_offsets"), Some((50, 2)));
     assert_eq!(request_counts(), [1, 1]);
-    let finding = site.doctor_finding();
+    let finding = site.doctor_finding(KEY);
     assert!(finding.starts_with("OK") && finding.contains("does not create"), "{finding}");
 }
 
 #[test]
-fn key_of_the_controller_overrides_that_of_the_brokers() {
+fn controller_can_decide_the_creation_but_not_the_numbers() {
     let defaults = [("num.partitions", "4", FILE), ("default.replication.factor", "2", FILE)];
     let forbids = [&defaults, FORBIDS].concat();
     for (own_keys, file, expected) in [
         ("", &defaults[..], Some((4, 2))),
-        ("num.partitions=3", &defaults, Some((3, 2))),
-        ("default.replication.factor=1", &defaults, Some((4, 1))),
+        ("num.partitions=1\ndefault.replication.factor=1", &defaults, Some((4, 2))),
+        ("num.partitions=3", &[], Some((3, 1))),
         ("auto.create.topics.enable=true", &forbids, Some((4, 2))),
         ("auto.create.topics.enable=false", &defaults, None),
     ] {
@@ -109,21 +125,23 @@ fn key_of_the_controller_overrides_that_of_the_brokers() {
 }
 
 #[test]
-fn failure_counts_until_the_broker_answers() {
+fn nothing_is_created_until_a_broker_answers() {
     let site = Site::start("");
-    assert!(site.doctor_finding().contains("no Kafka broker runs"));
+    assert!(site.doctor_finding(KEY).contains("no Kafka broker runs"));
     let invalid_body = vec![0xff];
-    let bodies = vec![invalid_body.clone(), invalid_body, describe_configs_body(FORBIDS)];
+    // The doctor sends three requests, and the node one.
+    let bodies = [vec![invalid_body; 4], vec![describe_configs_body(&[])]].concat();
     site.start_broker(1, bodies);
-    let finding = site.doctor_finding();
+    let finding = site.doctor_finding(KEY);
     assert!(
         finding.starts_with("WARN") && finding.contains("broker 1: its response is invalid"),
         "{finding}"
     );
-    assert_eq!(site.created_topic("first"), Some((1, 1)));
+    assert_eq!(site.created_topic("first"), None);
+    site.node.wait_for_log("the settings of the brokers are unknown (broker 1: its");
     // The node asks again after two seconds.
     let mut names = (0..).map(|number| format!("later-{number}"));
-    wait_until(|| site.created_topic(&names.next().unwrap()).is_none());
+    wait_until(|| site.created_topic(&names.next().unwrap()).is_some());
 }
 
 #[test]
@@ -134,15 +152,61 @@ fn broker_that_opens_its_port_after_it_is_unfenced_is_asked() {
     site.register_broker(1, socket.local_addr().unwrap().port());
     site.runtime.spawn(async move {
         tokio::time::sleep(Duration::from_millis(200)).await;
-        serve_bodies_at(socket.listen(8).unwrap(), vec![describe_configs_body(FORBIDS)]);
+        serve_bodies_at(socket.listen(8).unwrap(), vec![describe_configs_body(&[])]);
     });
-    assert_eq!(site.created_topic("odrers"), None);
+    assert_eq!(site.created_topic("orders"), Some((1, 1)));
 }
 
 #[test]
-fn silent_broker_does_not_prevent_the_creation() {
-    let site = Site::start("");
+fn key_of_the_controller_allows_the_creation_beside_a_silent_broker() {
+    let site = Site::start("auto.create.topics.enable=true");
     let request_count = site.start_broker(1, Vec::new());
     assert_eq!(["first", "second"].map(|name| site.created_topic(name)), [Some((1, 1)); 2]);
     assert_eq!(request_count.load(Ordering::SeqCst), 1);
+}
+
+fn encoded(response: &impl Encodable, version: i16) -> Vec<u8> {
+    let mut body = Vec::new();
+    response.encode(&mut body, version).unwrap();
+    body
+}
+
+fn coordinator_body(error: ResponseError) -> Vec<u8> {
+    let coordinator = Coordinator::default().with_error_code(error.code());
+    encoded(&FindCoordinatorResponse::default().with_coordinators(vec![coordinator]), 4)
+}
+
+#[test]
+fn internal_topics_are_left_to_a_broker() {
+    let site = Site::start("auto.create.topics.enable=true\noffsets.topic.replication.factor=1");
+    let not_available = ResponseError::CoordinatorNotAvailable;
+    let failed_count = site.start_broker(1, vec![vec![0xff]]);
+    let asked_count = site.start_broker(2, vec![coordinator_body(not_available)]);
+    std::thread::scope(|scope| {
+        let first_client = scope.spawn(|| site.ask_for_coordinator());
+        wait_until(|| asked_count.load(Ordering::SeqCst) == 1);
+        assert_eq!(failed_count.load(Ordering::SeqCst), 1, "the next broker is tried");
+        // This broker creates nothing.
+        assert_eq!(first_client.join().unwrap(), not_available.code());
+    });
+    for name in ["__consumer_offsets", "__transaction_state", "__share_group_state"] {
+        assert_eq!(site.created_topic(name), None);
+    }
+    let request = requests::create_topic_request("__consumer_offsets", 3, 2);
+    assert_eq!(site.node.send_request(&request, 7).topics[0].error_code, 0);
+    assert_eq!(site.ask_for_coordinator(), 0);
+}
+
+#[test]
+fn log_and_doctor_name_the_missing_acl() {
+    let site = Site::start("");
+    let denied = ResponseError::GroupAuthorizationFailed;
+    let group = DescribedGroup::default().with_error_code(denied.code());
+    let groups_body = encoded(&DescribeGroupsResponse::default().with_groups(vec![group]), 5);
+    site.start_broker(1, vec![coordinator_body(denied), describe_configs_body(&[]), groups_body]);
+    assert_eq!(site.ask_for_coordinator(), ResponseError::CoordinatorNotAvailable.code());
+    let cause = "cannot ask a broker to create __consumer_offsets (broker 1: the user of yakt.moves.client.config, or \
+        User:ANONYMOUS without a login, needs Describe on the group yakt)";
+    site.node.wait_for_log(cause);
+    assert!(site.doctor_finding(cause).starts_with("WARN"));
 }

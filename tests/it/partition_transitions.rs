@@ -172,6 +172,7 @@ impl Replay {
             quorum: &quorum,
             caller: &caller,
             settings: &settings,
+            broker_files: &Default::default(),
             version: 4,
             random: || RandomSource::seeded(1),
         };

@@ -1,4 +1,4 @@
-# Clients that ask YAKt before anything is there: topics and coordinators come into being, and grow with the brokers.
+# The first topic, group and transaction of each client that bootstraps at YAKt get the numbers in the brokers' files.
 # subjects: mixed
 # stages: offline
 # seconds: 900

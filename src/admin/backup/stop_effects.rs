@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::ids::BrokerId;
 use crate::image::Image;
 use crate::rules::configs::broker_values::BrokerValues;
+use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 
 /// The partitions that a stop affects. Fewer offline ones are better, whatever the other number is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,10 +29,10 @@ pub(super) struct StopEffects {
 impl StopEffects {
     /// Reads all partitions.
     pub(super) fn of(image: &Image) -> Self {
-        let values = BrokerValues::without_file(image);
+        let min_isrs = MinIsrLookup::new(&BrokerValues::without_files(image));
         let mut groups = BTreeMap::<_, usize>::new();
         for partition in image.partitions().filter(|partition| partition.leader().is_some()) {
-            let min_isr = values.min_isr(partition.topic_name(), &partition.replicas());
+            let min_isr = min_isrs.get(partition.topic(), &partition.replicas()).known;
             let mut isr = partition.isr().to_vec();
             isr.sort_unstable();
             *groups.entry((isr, min_isr.min(partition.replica_count()))).or_default() += 1;

@@ -167,7 +167,13 @@ pub async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Finding> {
                 &controllers,
                 files.as_ref(),
             );
-            topic_creation::check_topic_creation(&mut findings, settings, image, files.as_ref());
+            let check = topic_creation::check_topic_creation(
+                &mut findings,
+                settings,
+                image,
+                files.as_ref(),
+            );
+            Box::pin(check).await;
         }
     }
     findings.0

@@ -14,12 +14,12 @@ use crate::rules::authorize::RequestAuthorizer;
 use crate::rules::{CallerKind, ReadContext};
 use crate::text_escaping::escape_line;
 
-/// Whether a broker or a controller creates an internal topic for itself. The refusal of a client's request says nothing about
+/// Whether a broker creates an internal topic for itself. The refusal of a client's request says nothing about
 /// the cluster, because the client has chosen its contents.
 pub(super) fn is_needed_by_cluster(request: &CreateTopicsRequest, view: &ReadContext<'_>) -> bool {
     !request.validate_only
         && !view.caller.forwarded
-        && matches!(view.caller.kind(), CallerKind::Node | CallerKind::KafkaClient(_))
+        && matches!(view.caller.kind(), CallerKind::KafkaClient(_))
         && request.topics.iter().any(|topic| InternalTopic::from_name(&topic.name).is_some())
         && RequestAuthorizer::of(view, ApiKey::CreateTopics).may_act_as_broker()
 }
@@ -54,7 +54,7 @@ fn explain_refusal(
     let remedy = match error {
         ResponseError::TopicAlreadyExists => return None,
         ResponseError::InvalidReplicationFactor => format!(
-            " Start more brokers, or lower {key} in the files of all brokers, and of the controllers that have this key, and \
+            " Start more brokers, or lower {key} in the files of all brokers and \
              restart them. Check each stop with yakt can-stop --strict."
         ),
         ResponseError::TopicAuthorizationFailed => {

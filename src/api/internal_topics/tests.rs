@@ -1,25 +1,27 @@
 //! Tests of the replicas that internal topics get after their creation.
 
-use kafka_protocol::messages::FindCoordinatorRequest;
-
 use super::*;
-use crate::api::auto_topic_creation::auto_creation_request;
-use crate::api::testing::read_with_auto_creation;
 use crate::records::RemoveTopicRecord;
 use crate::rules::stored_features::{StoredState, config_record};
 use crate::rules::test_cluster::{TestCluster, broker_ids};
 
 const OFFSETS: &str = "__consumer_offsets";
 const TRANSACTIONS: &str = "__transaction_state";
+const THROTTLE_KEY: &str = "follower.replication.throttled.replicas";
 
-/// A cluster of one broker in which a client has looked for a coordinator of this type.
-fn cluster_with_undersized_topic(key_type: i8) -> TestCluster {
-    let mut fixture = TestCluster::new().with_brokers(1).clear_records();
-    let request = FindCoordinatorRequest::default()
-        .with_key_type(key_type)
-        .with_coordinator_keys(vec!["a".into()]);
-    read_with_auto_creation(&mut fixture, &request, 4);
-    fixture
+/// A cluster of one broker in which release 0.7.0 has created the topic of this coordinator type.
+fn cluster_with_undersized_topic(key_type: usize) -> TestCluster {
+    let topic = InternalTopic::ALL[key_type];
+    let name = topic.name();
+    let mut fixture = TestCluster::new().with_brokers(1).with_topic(name, &[&[1][..]; 50]);
+    let raises_min_isr = topic != InternalTopic::Groups;
+    if raises_min_isr {
+        fixture = fixture.with_config(ConfigResource::topic(name), MIN_ISR, "1");
+    }
+    let topic_id = fixture.image.topic_by_name(name).unwrap().id();
+    let mark = UndersizedMark { topic_id, replica_count: 1, raises_min_isr };
+    fixture.write_records(mark.to_record(&fixture.image, name));
+    fixture.clear_records()
 }
 
 fn run_completion_step(fixture: &mut TestCluster) -> Vec<String> {
@@ -84,7 +86,6 @@ fn undersized_topic_gains_replicas_as_brokers_join() {
     let name = "__transaction_state";
     let mut fixture = cluster_with_undersized_topic(1);
     assert_eq!(topic_layout(&fixture, name, MIN_ISR), (vec![1], 1, Some("1".to_owned())));
-    assert_eq!(topic_layout(&fixture, name, MARK_REQUEST_KEY).2, None);
     assert_eq!(run_completion_step(&mut fixture), [""; 0], "no other broker is registered");
 
     fixture.add_broker(2, None);
@@ -113,18 +114,6 @@ fn undersized_topic_gains_replicas_as_brokers_join() {
     assert_eq!(run_completion_step(&mut fixture), [""; 0]);
 }
 
-/// With one replica, a single broker would acknowledge transactions that Kafka rejects.
-#[test]
-fn offline_brokers_do_not_lower_replication_settings() {
-    let name = "__transaction_state";
-    let mut fixture =
-        TestCluster::new().with_brokers(3).with_fenced_brokers(&[2, 3]).clear_records();
-    let request = FindCoordinatorRequest::default().with_key_type(1);
-    read_with_auto_creation(&mut fixture, &request.with_coordinator_keys(vec!["a".into()]), 4);
-    assert_eq!(topic_layout(&fixture, name, MIN_ISR), (vec![3], 1, Some("2".to_owned())));
-    assert!(!has_mark(&fixture));
-}
-
 #[test]
 fn explicitly_chosen_replication_factor_is_not_raised() {
     let mut fixture = cluster_with_undersized_topic(0);
@@ -144,21 +133,8 @@ fn throttle_list_is_no_mark() {
             .with_brokers(3)
             .with_topic(TRANSACTIONS, &[replicas])
             .with_config(resource.clone(), MIN_ISR, "1")
-            .with_config(resource, MARK_REQUEST_KEY, "");
+            .with_config(resource, THROTTLE_KEY, "");
         assert_eq!(run_completion_step(&mut fixture), [""; 0], "{replicas:?}");
-    }
-}
-
-#[test]
-fn only_the_request_of_a_node_marks_a_topic() {
-    for is_automatic in [false, true] {
-        let mut fixture = TestCluster::new().with_brokers(1);
-        let topic = creatable_topic(InternalTopic::Groups, &fixture.decision_context(0));
-        let (mut request, version) = auto_creation_request(vec![topic]);
-        request.unknown_tagged_fields.retain(|_, _| is_automatic);
-        assert_eq!(fixture.send_request(&request, version).topics[0].error_code, 0);
-        assert_eq!(has_mark(&fixture), is_automatic);
-        assert_eq!(topic_layout(&fixture, OFFSETS, MARK_REQUEST_KEY).2.is_none(), is_automatic);
     }
 }
 

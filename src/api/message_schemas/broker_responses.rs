@@ -72,3 +72,37 @@ pub(crate) static FETCH_RESPONSE: MessageSchema = MessageSchema::of(ApiKey::Fetc
         ]),
     ]),
 ]);
+
+/// The response of FindCoordinator, versions 4 to 6.
+#[rustfmt::skip]
+pub(crate) static COORDINATOR_RESPONSE: MessageSchema = MessageSchema::of(ApiKey::FindCoordinator, 3, &[
+    int32("throttle_time_ms"),
+    structs("coordinators", &[
+        string("key"), int32("node_id"), string("host"), int32("port"), int16("error_code"), string("error_message").nullable(),
+    ]),
+]);
+
+/// The response of DescribeGroups, version 5.
+#[rustfmt::skip]
+pub(crate) static GROUPS_RESPONSE: MessageSchema = MessageSchema::of(ApiKey::DescribeGroups, 5, &[
+    int32("throttle_time_ms"),
+    structs("groups", &[
+        int16("error_code"), string("group_id"), string("group_state"), string("protocol_type"), string("protocol_data"),
+        structs("members", &[
+            string("member_id"), string("group_instance_id").nullable(), string("client_id"), string("client_host"),
+            bytes("member_metadata"), bytes("member_assignment"),
+        ]),
+        int32("authorized_operations"),
+    ]),
+]);
+
+/// The response of DescribeTransactions, version 0.
+#[rustfmt::skip]
+pub(crate) static TRANSACTIONS_RESPONSE: MessageSchema = MessageSchema::of(ApiKey::DescribeTransactions, 0, &[
+    int32("throttle_time_ms"),
+    structs("transaction_states", &[
+        int16("error_code"), string("transactional_id"), string("transaction_state"), int32("transaction_timeout_ms"),
+        int64("transaction_start_time_ms"), int64("producer_id"), int16("producer_epoch"),
+        structs("topics", &[string("topic"), array("partitions", INT32)]),
+    ]),
+]);

@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use super::YaktResponse;
 use crate::api::{AnyResponse, AnyWriteRequest};
-use crate::ids::{BrokerId, ConfigResource};
+use crate::ids::BrokerId;
 use crate::image::{Image, PartitionView, TopicView};
 use crate::refusal::{Refusal, invalid_request};
-use crate::rules::configs::{ConfigLayers, overrides};
+use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 use crate::rules::moves::intent::{Decommission, FactorChange, MoveIntent, RebalanceLimits};
 use crate::rules::moves::round::MoveRound;
 use crate::rules::moves::throttles;
@@ -290,10 +290,10 @@ fn check_replication_factor(
     topics: &[String],
     factor: i16,
 ) -> Result<(), Refusal> {
-    let layers = ConfigLayers::of(ctx);
+    let min_isrs = MinIsrLookup::of(ctx);
     let new_count = usize::try_from(factor).unwrap_or(0);
     for name in topics.iter().collect::<BTreeSet<_>>() {
-        let partitions = find_topic(ctx.image, name)?.partitions();
+        let topic = find_topic(ctx.image, name)?;
         let count = |partition: PartitionView<'_>| {
             if partition.is_reassigning() {
                 target_replicas(partition).len()
@@ -301,10 +301,11 @@ fn check_replication_factor(
                 partition.replica_count()
             }
         };
-        let counts: BTreeSet<_> = partitions.map(count).collect();
-        let min_isr = layers
-            .min_insync_replicas(&overrides(ctx.image, &ConfigResource::topic(name.as_str())));
-        if i32::from(factor) < min_isr && counts.last().is_some_and(|count| *count > new_count) {
+        let counts: BTreeSet<_> = topic.partitions().map(count).collect();
+        // If the value is unknown, the moves wait for it (`rules/moves/wait_reasons.rs`).
+        let min_isrs = topic.partitions().map(|it| min_isrs.get(topic, &it.replicas()).known);
+        let min_isr = min_isrs.max().unwrap_or(1);
+        if new_count < min_isr && counts.last().is_some_and(|count| *count > new_count) {
             let text = format!(
                 "Topic {name} has min.insync.replicas={min_isr}, so its replication factor cannot be lowered to {factor}. \
                  Lower that setting first."

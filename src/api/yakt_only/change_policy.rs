@@ -152,7 +152,7 @@ fn protect_topics(view: &ReadContext<'_>, topics: &[String]) -> Result<KeyChange
 
 /// A topic that is not protected at all is not an error, so that the request can be repeated.
 fn unprotect_topics(view: &ReadContext<'_>, topics: &[String]) -> Result<KeyChanges, Refusal> {
-    let policy = TopicPolicy::of(view);
+    let policy = TopicPolicy::of(view.image);
     for topic in topics.iter().filter(|topic| !policy.is_protected_by_name(topic)) {
         if view.image.topic_by_name(topic).is_none() {
             return Err(unknown_topic_error(topic));

@@ -10,11 +10,10 @@ use kafka_protocol::error::ResponseError;
 use serde::{Deserialize, Serialize};
 
 use super::YaktResponse;
-use crate::ids::{BrokerId, ConfigResource, Millis, Uuid};
+use crate::ids::{BrokerId, Millis, Uuid};
 use crate::image::Image;
 use crate::records::Record;
 use crate::refusal::{self, Refusal, invalid_request};
-use crate::rules::configs::MIN_INSYNC_REPLICAS;
 use crate::rules::maintenance::broker_reliability::{BrokerDoubts, RequestMark};
 use crate::rules::maintenance::demotion_report::DemotionReport;
 use crate::rules::maintenance::demotions::{DemotionState, Demotions};
@@ -30,8 +29,6 @@ const MOVES_WARNING: &str = "The controller is moving partitions, and its next m
     --if-can-stop` keeps them from doing so";
 const OBSERVER_WARNING: &str = "This is advice: Apache Kafka's controllers do not show the heartbeats of brokers, and nothing \
     keeps another operation from stopping a node at the same time";
-const ASSUMED_MIN_ISR_WARNING: &str = "The metadata log does not have the brokers' min.insync.replicas, so 1 is assumed for \
-    topics without their own. Give `yakt` the properties file of a broker instead of addresses";
 
 /// A request about the maintenance of nodes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -120,14 +117,11 @@ impl MaintenanceRequest {
         if takes_no_lock && !report.brokers.is_empty() && may_start_moves(view.image) {
             report.warnings.push(MOVES_WARNING.to_owned());
         }
-        // `yakt observe` is not a member of the quorum.
-        let is_observer = view.quorum.node_id < 0;
-        if is_observer && !report.brokers.is_empty() && is_min_isr_assumed(view) {
-            report.warnings.push(ASSUMED_MIN_ISR_WARNING.to_owned());
-        }
         if is_strict {
             report.make_strict();
         }
+        // `yakt observe` is not a member of the quorum.
+        let is_observer = view.quorum.node_id < 0;
         report.warnings.extend(is_observer.then(|| OBSERVER_WARNING.to_owned()));
         Some(report)
     }
@@ -234,14 +228,4 @@ fn may_start_moves(image: &Image) -> bool {
     let intent = MoveIntent::of(image);
     intent.paused.is_none()
         && (intent.rebalance.is_some() || !intent.factors.is_empty() || intent.is_emptying(image))
-}
-
-/// Whether a topic takes its `min.insync.replicas` from the files of the brokers, and nothing stands in for them.
-fn is_min_isr_assumed(view: &ReadContext<'_>) -> bool {
-    let is_unset = |resource: ConfigResource| {
-        view.image.config_value(&resource, MIN_INSYNC_REPLICAS).is_none()
-    };
-    !view.settings.given.contains_key(MIN_INSYNC_REPLICAS)
-        && is_unset(ConfigResource::cluster())
-        && view.image.topics_from("").any(|topic| is_unset(ConfigResource::topic(topic.name())))
 }

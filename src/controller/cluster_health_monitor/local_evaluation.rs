@@ -63,7 +63,7 @@ impl HealthMonitor {
         let operations = move_report
             .as_ref()
             .map(|_| OperationKind::requested_operations(&MoveIntent::of(image), image));
-        let policy = TopicPolicy::from_cache(&cluster.view, &lock(&self.policy_cache));
+        let policy = TopicPolicy::from_cache(cluster.view.image, &lock(&self.policy_cache));
         let partitions = self.shared_partition_scan(&cluster.view);
         self.log_new_waits(&partitions, quorum.leads());
         let metadata = HealthEvidence::of(&cluster, Some(partitions));
@@ -181,7 +181,7 @@ impl HealthMonitor {
         let published_state = self.current_state();
         let caller = Caller::internal();
         let view = view(&published_state, &self.settings, &caller, 0);
-        if let Some(policy) = TopicPolicy::from_cache(&view, &lock(&self.policy_cache)) {
+        if let Some(policy) = TopicPolicy::from_cache(view.image, &lock(&self.policy_cache)) {
             health.add_policy_problems(&view, &policy);
         }
     }

@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{BrokerFile, BrokerFiles};
-use crate::client::broker_client::BrokerConnector;
+use crate::client::broker_client::{BrokerConnector, NO_CONNECTIONS};
 use crate::environment::spawn;
 use crate::http::history::state_at::RequestedState;
 use crate::ids::{BrokerEpoch, BrokerId};
@@ -37,7 +37,8 @@ const PORT_RETRY_DELAY: Duration = Duration::from_millis(50);
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(2);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(120);
 
-const NO_RESPONSE_YET: &str = "it has not responded yet";
+/// Why a file is unknown while the request for it runs.
+pub(crate) const NO_RESPONSE_YET: &str = "it has not responded yet";
 
 type FileResult = Result<Arc<BrokerFile>, String>;
 
@@ -151,7 +152,7 @@ impl BrokerFileCache {
         broker: &BrokerRegistration,
         latest_image: &Image,
     ) -> Result<FileAttempt, &'static str> {
-        let connector = self.connector.clone().ok_or("yakt.moves.sizes is false")?;
+        let connector = self.connector.clone().ok_or(NO_CONNECTIONS)?;
         let mut attempts = lock(&self.attempts);
         let last_attempt =
             attempts.get(&broker.id).filter(|attempt| attempt.broker_epoch == broker.epoch);

@@ -19,7 +19,7 @@ const NO_REASON = "periodic task of the controller";
  * @property {string} text
  * @property {Record<string, string | null>} values
  * @property {Record<string, string | null>} [before]
- * @property {Record<string, string>} [defaults]
+ * @property {Record<string, string | null>} [defaults]
  */
 /**
  * @typedef {object} Entry

@@ -10,16 +10,14 @@ use super::committed_log::CommittedLog;
 use super::group_by_origin::batch_audit_entries;
 use super::state_at::{PastState, PastStates};
 use super::state_builder::{NoMemoryForState, REPLAYED_RECORDS_MAX, StateBuilder, replay_batches};
-use crate::api::describe_configs::effective_layers;
 use crate::describe::ChangeDescription;
 use crate::describe::resource_name_format::parse_config_key;
 use crate::http::HttpContext;
 use crate::http::response::HttpError;
 use crate::ids::{ConfigKind, ConfigResource, Offset};
 use crate::image::Image;
-use crate::rules::config_keys::{self, BROKER, TOPIC, is_secret};
-use crate::rules::{Caller, ReadContext};
-use crate::time_and_random::RandomSource;
+use crate::rules::config_keys::{self, is_secret};
+use crate::rules::configs::broker_values::dynamic_value;
 
 /// After this time the remaining entries stay without old values.
 const LOOKUP_TIMEOUT_MS: i64 = 10_000;
@@ -117,7 +115,7 @@ impl PreviousValues {
                 entry
                     .changes
                     .iter_mut()
-                    .for_each(|change| self.add_defaults(image_before.visible(), change));
+                    .for_each(|change| add_defaults(image_before.visible(), change));
                 if self.should_fold_entries {
                     entry.more = 0;
                     entry.truncate_changes();
@@ -152,44 +150,33 @@ impl PreviousValues {
         };
         Ok(state.filter(|past| past.image.end_offset() == offset))
     }
+}
 
-    fn add_defaults(&self, image_before: &Image, change: &mut ChangeDescription) {
-        let is_config = change.action.starts_with("config.");
-        let Some(resource) = parse_config_key(&change.key).filter(|_| is_config) else { return };
-        for name in change.values.keys() {
-            if !change.before.contains_key(name) || change.action == "config.unset" {
-                let default = self.default_value(image_before, &resource, name);
-                change.defaults.extend(default.map(|default| (name.clone(), default)));
-            }
+fn add_defaults(image_before: &Image, change: &mut ChangeDescription) {
+    let is_config = change.action.starts_with("config.");
+    let Some(resource) = parse_config_key(&change.key).filter(|_| is_config) else { return };
+    for name in change.values.keys().filter(|name| !is_secret(resource.kind, name)) {
+        if !change.before.contains_key(name) || change.action == "config.unset" {
+            let default = default_value(image_before, &resource, name);
+            change.defaults.extend(default.map(|value| (name.clone(), value.map(str::to_owned))));
         }
     }
+}
 
-    /// The value that applies where the resource sets none.
-    fn default_value(
-        &self,
-        image: &Image,
-        resource: &ConfigResource,
-        name: &str,
-    ) -> Option<String> {
-        if is_secret(resource.kind, name) {
-            return None;
-        }
-        let caller = Caller::internal();
-        let quorum = &self.context.current_state().quorum;
-        let random = RandomSource::from_entropy;
-        let settings = &*self.context.settings;
-        let view = ReadContext { image, quorum, caller: &caller, settings, version: 0, random };
-        let default = |table| config_keys::find(table, name)?.default.map(str::to_owned);
-        match resource.kind {
-            ConfigKind::Topic => {
-                let key = config_keys::find(TOPIC, name)?;
-                effective_layers(&view).resolve(key).value.map(|value| value.into_owned())
-            }
-            ConfigKind::Broker if !resource.name.is_empty() => {
-                let cluster_value = image.config_value(&ConfigResource::cluster(), name);
-                cluster_value.map(str::to_owned).or_else(|| default(BROKER))
-            }
-            kind => default(config_keys::of(kind)),
-        }
+/// The value that applied where the resource set none; `Some(None)` if it was in the files of the brokers, which the history does
+/// not have.
+fn default_value<'a>(
+    image: &'a Image,
+    resource: &ConfigResource,
+    name: &str,
+) -> Option<Option<&'a str>> {
+    let key = config_keys::find(config_keys::of(resource.kind), name)?;
+    let cluster_value = |name: &str| image.config_value(&ConfigResource::cluster(), name);
+    match resource.kind {
+        ConfigKind::Topic if !key.behind.is_empty() => Some(dynamic_value(key, cluster_value)),
+        ConfigKind::Broker => Some(cluster_value(name).filter(|_| !resource.name.is_empty())),
+        // The brokers' files have the defaults of groups too.
+        ConfigKind::Group => Some(None),
+        ConfigKind::Topic | ConfigKind::ClientMetrics => key.default.map(Some),
     }
 }

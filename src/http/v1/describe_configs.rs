@@ -64,14 +64,14 @@ pub(crate) struct EffectiveConfigsJson {
 struct EffectiveConfigJson {
     /// Its name.
     name: String,
-    /// The value that applies; null: there is none, or it is secret.
+    /// The value that applies; null: there is none, or it is secret or not known.
     #[schema(required = true)]
     value: Option<String>,
     /// Kafka's default; null: there is none.
     #[schema(required = true)]
     default: Option<String>,
     /// Where the value comes from, as Kafka names it, like DYNAMIC_TOPIC_CONFIG or DEFAULT_CONFIG. STATIC_BROKER_CONFIG is the
-    /// file of the brokers; for an assumed value, that of the controller that responds.
+    /// file of the brokers. It is UNKNOWN if the value is not known.
     source: &'static str,
     /// Whether it changes only with a restart.
     read_only: bool,
@@ -89,6 +89,10 @@ struct EffectiveConfigJson {
 impl EffectiveConfigJson {
     fn has_source(&self, source: ConfigSource) -> bool {
         self.source == SOURCES[source as usize]
+    }
+
+    fn set_unknown(&mut self, reason: Assumption) {
+        (self.value, self.source, self.assumed) = (None, SOURCES[0], Some(reason));
     }
 }
 
@@ -117,8 +121,10 @@ pub(crate) async fn get_topic_configs(
         let inherited_value = inherited_configs.value_by_name(&config.name);
         (config.value, config.source) =
             (inherited_value.value, SOURCES[inherited_value.source as usize]);
-        (config.assumed, config.by_broker) =
-            (inherited_value.assumption, inherited_value.values_by_broker);
+        config.by_broker = inherited_value.values_by_broker;
+        if let Some(reason) = inherited_value.assumption {
+            config.set_unknown(reason);
+        }
     }
     let unknown_files =
         if may_describe_brokers { brokers_with_unknown_file(&files) } else { Vec::new() };
@@ -150,7 +156,7 @@ pub(crate) async fn get_broker_configs(
         Some(Err(_)) => {
             let defaults =
                 configs.iter_mut().filter(|config| config.has_source(ConfigSource::Default));
-            defaults.for_each(|config| config.assumed = Some(Assumption::BrokerDefault));
+            defaults.for_each(|config| config.set_unknown(Assumption::BrokerDefault));
         }
         None => {}
     }

@@ -28,7 +28,6 @@ use crate::http::size_measurement::{SizeCache, SizeMeasurement};
 use crate::ids::ApiKey;
 use crate::image::Image;
 use crate::locks::lock;
-use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource};
 use crate::rules::policy::{PolicyCache, TopicPolicy};
 
@@ -132,7 +131,7 @@ struct TopicJson {
     /// `cleanup.policy` as it applies.
     #[schema(required = true)]
     cleanup_policy: Option<String>,
-    /// Those of the three fields before whose value is not known, each with the reason.
+    /// Those of the three fields before that are null because their value is not known, each with the reason.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(required = false)]
     assumed: BTreeMap<&'static str, Assumption>,
@@ -174,7 +173,7 @@ pub(crate) async fn list_topics(
     let list = move |budget: &ItemBudget| {
         let view = http_caller.read_context(&requested_state.latest_state, &settings);
         let image = requested_state.image();
-        let policy = TopicPolicy::from_cache(&ReadContext { image, ..view }, &lock(&policies));
+        let policy = TopicPolicy::from_cache(image, &lock(&policies));
         JsonReply::at_image_end(
             image,
             filter.find_topics(

@@ -1,76 +1,109 @@
 //! The value of a topic key that a broker applies. The layers are those of [`ConfigLayers`], but of that broker and not of
 //! this node: the topic, the broker's dynamic configuration, the cluster-wide defaults, and the broker's file.
 //!
-//! The metadata has the first three. A file is known only if its broker has reported it ([`ReportedFiles`]).
+//! The metadata has the first three. A file is known only if its broker has reported it ([`ReportedFiles`]). The file of a
+//! controller says nothing about it: Kafka's sample for controllers has a retention, which no broker applies.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::values::parse;
-use super::{ConfigLayers, MIN_INSYNC_REPLICAS};
-use crate::ids::{BrokerEpoch, BrokerId, ConfigResource};
-use crate::image::{ConfigurationImage, Image};
+use super::{ConfigLayers, ConfigSource};
+use crate::ids::{BrokerId, ConfigResource};
+use crate::image::{BrokerRegistration, ConfigurationImage, Image};
+use crate::observations::broker_files::{ReportedFile, ReportedFiles};
 use crate::rules::ReadContext;
-use crate::rules::config_keys::{self, ConfigKey, TOPIC};
+use crate::rules::config_keys::ConfigKey;
 
-/// What the brokers have reported of their files.
-pub(crate) type ReportedFiles = BTreeMap<BrokerId, ReportedFile>;
-
-/// What one process of a broker applies where nothing is set dynamically.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ReportedFile {
-    /// The registration of that process. A broker reads its file only when it starts.
-    pub(crate) broker_epoch: BrokerEpoch,
-    /// The values by topic key, or the reason why the broker has not reported them.
-    pub(crate) values: Result<BTreeMap<&'static str, String>, String>,
+/// The brokers whose files count. A fenced broker applies nothing, and one that was registered over HTTP has no file.
+pub(crate) fn unfenced_kafka_brokers(image: &Image) -> impl Iterator<Item = &BrokerRegistration> {
+    image.brokers().filter(|broker| !broker.fenced && !image.is_sessionless(broker.id))
 }
 
 /// The defaults that brokers apply to topics. Make it once for a request: each question then costs a few lookups.
 pub(crate) struct BrokerValues<'a> {
-    image: &'a Image,
+    pub(crate) image: &'a Image,
     cluster_config: Option<&'a ConfigurationImage>,
     /// The brokers that have a dynamic configuration.
     broker_configs: BTreeMap<BrokerId, &'a ConfigurationImage>,
-    /// This node's file, which stands in for an unknown one.
+    files: Arc<ReportedFiles>,
     local_file: ConfigLayers<'a>,
+    /// Whether the keys of the local file are what the operator has stated for the brokers, as for `yakt observe`.
+    is_file_of_brokers: bool,
 }
+
+/// A value depends on a file that its broker has not reported.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct UnknownFile;
 
 impl<'a> BrokerValues<'a> {
     pub(crate) fn of(view: &ReadContext<'a>) -> Self {
         let ConfigLayers { given, is_kafka_3_9, .. } = ConfigLayers::of(view);
-        let local_file = ConfigLayers { given, is_kafka_3_9, ..ConfigLayers::default() };
-        Self { local_file, ..Self::without_file(view.image) }
+        Self {
+            files: view.broker_files.current(),
+            local_file: ConfigLayers { given, is_kafka_3_9, ..ConfigLayers::default() },
+            is_file_of_brokers: view.quorum.node_id < 0,
+            ..Self::without_files(view.image)
+        }
     }
 
-    /// The defaults for a command, which has no file of a node.
-    pub(crate) fn without_file(image: &'a Image) -> Self {
+    /// The defaults for a command, which knows no file.
+    pub(crate) fn without_files(image: &'a Image) -> Self {
         let config = |id| Some((id, image.config(&ConfigResource::broker(id))?));
         Self {
             image,
             cluster_config: image.config(&ConfigResource::cluster()),
             broker_configs: image.brokers().filter_map(|broker| config(broker.id)).collect(),
+            files: Arc::default(),
             local_file: ConfigLayers::default(),
+            is_file_of_brokers: false,
         }
     }
 
-    /// The highest `min.insync.replicas` that one of these brokers applies to the topic, because each of them can become
-    /// its leader. It is at least 1, and not limited to the number of replicas. This node's file stands in for theirs.
-    pub(crate) fn min_isr(&self, topic: &str, brokers: &[BrokerId]) -> usize {
-        let number = |text: &str| text.trim().parse().unwrap_or(1).max(1);
-        if let Some(text) =
-            self.image.config_value(&ConfigResource::topic(topic), MIN_INSYNC_REPLICAS)
-        {
-            return number(text);
+    /// The value of a topic key that this broker applies to topics that do not set it; `None` if the key has no value.
+    pub(crate) fn default_on(
+        &self,
+        key: &'static ConfigKey,
+        broker: BrokerId,
+    ) -> Result<Option<Cow<'_, str>>, UnknownFile> {
+        let own_value = dynamic_value(key, |name| self.broker_configs.get(&broker)?.get(name));
+        if let Some(text) = own_value.or_else(|| self.cluster_value(key)) {
+            return Ok(Some(text.into()));
         }
-        let Some(key) = config_keys::find(TOPIC, MIN_INSYNC_REPLICAS) else { return 1 };
-        let value_in = |config: Option<&'a ConfigurationImage>| {
-            dynamic_value(key, |name| config?.get(name)).map(number)
-        };
-        let shared_value = value_in(self.cluster_config)
-            .or_else(|| self.local_value(key).as_deref().map(number))
-            .unwrap_or(1);
-        let value_on = |id| value_in(self.broker_configs.get(id).copied()).unwrap_or(shared_value);
-        brokers.iter().map(value_on).max().unwrap_or(shared_value)
+        if key.behind.is_empty() || self.image.is_sessionless(broker) {
+            return Ok(self.local_value(key));
+        }
+        if let Ok(values) = self.file_of(broker) {
+            return Ok(values.get(key.name).map(Cow::from));
+        }
+        let stated_value = self.local_file.resolve(key);
+        let is_stated = self.is_file_of_brokers && stated_value.source != ConfigSource::Default;
+        if is_stated { Ok(stated_value.value) } else { Err(UnknownFile) }
+    }
+
+    /// The values in the file of this broker by topic key, or the reason why they are unknown.
+    pub(crate) fn file_of(&self, id: BrokerId) -> Result<&BTreeMap<&'static str, String>, &str> {
+        let broker = self.image.broker(id).ok_or("it is not registered")?;
+        match self.report_of(broker) {
+            Some(file) => file.values.as_ref().map_err(String::as_str),
+            None if broker.fenced => Err("it is down"),
+            None => Err("it has not responded yet"),
+        }
+    }
+
+    /// Whether the first request to a running broker for its file has not ended.
+    pub(crate) fn has_pending_file(&self) -> bool {
+        unfenced_kafka_brokers(self.image).any(|broker| self.report_of(broker).is_none())
+    }
+
+    fn report_of(&self, broker: &BrokerRegistration) -> Option<&ReportedFile> {
+        self.files.get(&broker.id).filter(|file| file.broker_epoch == broker.epoch)
+    }
+
+    /// The default of a topic key that is stored for all brokers.
+    pub(crate) fn cluster_value(&self, key: &ConfigKey) -> Option<&'a str> {
+        dynamic_value(key, |name| self.cluster_config?.get(name))
     }
 
     /// The value of a topic key by this node's file and Kafka's defaults.
@@ -89,34 +122,4 @@ pub(crate) fn dynamic_value<'a>(
     let is_unlimited =
         |text: &str| key.name == "retention.ms" && text.trim().parse::<i64>().is_ok();
     get(key.behind.first()?.name).filter(|text| parse(key, text).is_ok() || is_unlimited(text))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::rules::test_cluster::{TestCluster, broker_ids};
-
-    #[test]
-    fn min_isr_is_the_highest_value_among_the_brokers() {
-        let min_isr = |cluster: &TestCluster, ids: &[i32]| {
-            BrokerValues::of(&cluster.decision_context(0)).min_isr("t", &broker_ids(ids))
-        };
-        let set = |cluster: TestCluster, resource, value| {
-            cluster.with_config(resource, MIN_INSYNC_REPLICAS, value)
-        };
-        let broker = |id| ConfigResource::broker(BrokerId(id));
-        let mut cluster = TestCluster::at_version(crate::features::METADATA_VERSION_MIN)
-            .with_brokers(3)
-            .with_topic("t", &[&[1, 2, 3]]);
-        assert_eq!(min_isr(&cluster, &[1, 2]), 1);
-        cluster.settings.given.insert(MIN_INSYNC_REPLICAS.to_owned(), "2".to_owned());
-        let controller = broker(cluster.settings.node_id.0);
-        let cluster = set(cluster, controller, "9");
-        assert_eq!(min_isr(&cluster, &[1, 2]), 2, "no broker applies the controller's value");
-        let cluster = set(cluster, ConfigResource::cluster(), "3");
-        let cluster = set(set(set(cluster, broker(1), "1"), broker(2), "4"), broker(3), "0");
-        let results = [&[1][..], &[1, 2], &[1, 3], &[]].map(|ids| min_isr(&cluster, ids));
-        assert_eq!(results, [1, 4, 3, 3]);
-        assert_eq!(min_isr(&set(cluster, ConfigResource::topic("t"), "2"), &[1, 2]), 2);
-    }
 }

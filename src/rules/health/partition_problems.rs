@@ -181,7 +181,7 @@ pub(super) fn failed_log_dirs(
 /// `min.insync.replicas` counts up to the number of replicas (`Partition.effectiveMinIsr`, 4.3.1).
 fn is_under_min_isr(partition: PartitionView<'_>, min_isrs: &MinIsrLookup<'_>) -> bool {
     let replicas = partition.replicas();
-    partition.isr_count() < min_isrs.get(partition.topic(), &replicas).min(replicas.len())
+    partition.isr_count() < min_isrs.for_health(partition.topic(), &replicas).min(replicas.len())
 }
 
 impl MissingReplicas {

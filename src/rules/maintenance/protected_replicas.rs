@@ -40,7 +40,7 @@ impl<'a> ProtectedTopics<'a> {
             return is_protected;
         }
         let read_policy =
-            || TopicPolicy::from_cache(&self.ctx.view, &self.ctx.soft_state.policy_cache);
+            || TopicPolicy::from_cache(self.ctx.image, &self.ctx.soft_state.policy_cache);
         let policy = self.policy.get_or_init(read_policy).as_ref();
         let is_protected = policy.is_some_and(|policy| policy.is_protected(topic.name()));
         self.last_topic.set(Some((topic.id(), is_protected)));

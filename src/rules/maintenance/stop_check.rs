@@ -4,6 +4,8 @@
 //! partition without a leader, or leave the quorum without a majority. The exception is what the stop of any single node causes
 //! while all others are healthy, as for a partition with one replica. Waiting cannot help there, so it is a warning. A strict
 //! check refuses every stop that has a warning.
+//!
+//! A `min.insync.replicas` that is unknown counts as any value. So the answer is yes only if it is yes for each of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::broker_reliability::{BrokerDoubt, BrokerDoubts};
-use super::min_isr_lookup::MinIsrLookup;
+use super::min_isr_lookup::{MIN_ISR_REMEDY, MinIsrLookup};
 use super::stop_effect::{PartitionOutcome, StoppedBrokers};
 use crate::ids::{ApiKey, BrokerId, Millis, QuorumView, Voter};
 use crate::image::{Image, PartitionCursor, PartitionView};
@@ -100,6 +102,18 @@ struct StopImpact {
     reassigning_count: usize,
     /// The partitions that members of their ELRs take over.
     elr_count: usize,
+    /// The partitions that a minimum that is unknown can make blocking.
+    possibly_blocking: UndecidedPartitions,
+    /// Those that it can only make unavoidable.
+    possibly_unavoidable: UndecidedPartitions,
+}
+
+/// Partitions whose minimum is unknown.
+#[derive(Default)]
+struct UndecidedPartitions {
+    count: usize,
+    /// The first broker that has not reported its file.
+    unknown_broker: Option<BrokerId>,
 }
 
 #[derive(Default)]
@@ -137,14 +151,19 @@ impl StopCheck<'_> {
             assumed_stopped_brokers,
             reassigning_count,
             elr_count,
+            possibly_blocking,
+            possibly_unavoidable,
         } = self.stop_impact(view, &brokers, doubts);
         let mut report = StopReport {
             brokers: raw_ids(&brokers),
             controllers: nodes.filter(|id| is_controller(view, *id)).map(|id| id.0).collect(),
             blocking_count: blocking_partitions.offline_count
                 + blocking_partitions.under_min_isr_count
-                + blocking_partitions.leaderless_count,
-            unavoidable_count: unavoidable.offline_count + unavoidable.under_min_isr_count,
+                + blocking_partitions.leaderless_count
+                + possibly_blocking.count,
+            unavoidable_count: unavoidable.offline_count
+                + unavoidable.under_min_isr_count
+                + possibly_unavoidable.count,
             ..StopReport::default()
         };
         for id in self.demoted_brokers.iter().filter(|id| self.nodes.contains(*id)) {
@@ -167,6 +186,7 @@ impl StopCheck<'_> {
                 partitions_text(leaderless_count)
             )
         }));
+        report.reasons.extend(possibly_blocking.message(view));
         let mut brokers_by_cause = BTreeMap::<_, Vec<_>>::new();
         for id in assumed_stopped_brokers {
             let cause = match self.demoted_brokers.contains(&id) {
@@ -181,6 +201,7 @@ impl StopCheck<'_> {
         report.warnings = unavoidable
             .impact_messages(": only one replica", ": no more replicas than the minimum");
         report.warnings.extend(elr_warning(elr_count));
+        report.warnings.extend(possibly_unavoidable.message(view));
         self.check_voters(view.quorum, &mut report);
         report.can_stop = report.reasons.is_empty();
         for mut partitions in [blocking_partitions.listed_partitions, unavoidable.listed_partitions]
@@ -250,8 +271,22 @@ impl StopCheck<'_> {
         // The partitions of a topic mostly follow each other.
         let mut last_topic: Option<(&str, bool)> = None;
         let mut impact = StopImpact::default();
+        let has_unknown_default = min_isrs.has_unknown_default();
         for partition in partitions_with_replica(view.image, brokers) {
-            let shortfall = match stopped_brokers.effect_on(partition, &min_isrs) {
+            let outcome = stopped_brokers.effect_on(partition, &min_isrs);
+            if has_unknown_default
+                && let Some(shortfall) =
+                    stopped_brokers.possible_effect_on(partition, &min_isrs, outcome.as_ref())
+            {
+                let partitions = match shortfall.is_blocking {
+                    true => &mut impact.possibly_blocking,
+                    false => &mut impact.possibly_unavoidable,
+                };
+                partitions.count += 1;
+                partitions.unknown_broker.get_or_insert(shortfall.unknown_broker);
+                continue;
+            }
+            let shortfall = match outcome {
                 None => continue,
                 Some(PartitionOutcome::ElrTakesOver) => {
                     impact.elr_count += 1;
@@ -307,6 +342,23 @@ impl AffectedPartitions {
             (count > 0).then(|| format!("{} would be {effect}{cause}", partitions_text(count)))
         };
         kinds.into_iter().filter_map(message).collect()
+    }
+}
+
+impl UndecidedPartitions {
+    fn message(&self, view: &ReadContext<'_>) -> Option<String> {
+        let broker = self.unknown_broker?;
+        // An observer is not a member of the quorum.
+        let alternative = match view.quorum.node_id < 0 {
+            true => "Give `yakt` the properties file of a broker instead of addresses",
+            false => "Correct the cause that `yakt doctor` shows on the active controller",
+        };
+        Some(format!(
+            "{} may be below min.insync.replicas, which is unknown because broker {} has not reported its file. \
+             {alternative}, or {MIN_ISR_REMEDY}",
+            partitions_text(self.count),
+            broker.0
+        ))
     }
 }
 

@@ -27,6 +27,23 @@ pub(super) enum PartitionOutcome {
     Shortfall(ReplicaShortfall),
 }
 
+impl PartitionOutcome {
+    fn is_blocking(&self) -> bool {
+        matches!(self, Self::Shortfall(shortfall) if shortfall.is_blocking)
+    }
+}
+
+/// A partition that lacks replicas in sync after a stop if a minimum that is unknown is high enough.
+pub(super) struct PossibleShortfall {
+    /// A broker that has not reported its file.
+    pub(super) unknown_broker: BrokerId,
+    /// As in [`ReplicaShortfall`].
+    pub(super) is_blocking: bool,
+}
+
+/// `min.insync.replicas` of a partition if it has replicas on these brokers.
+type MinIsrOn<'a> = dyn Fn(&[BrokerId]) -> usize + 'a;
+
 /// A partition that lacks replicas in sync after a stop.
 pub(super) struct ReplicaShortfall {
     pub(super) effect: StopEffect,
@@ -49,8 +66,34 @@ impl StoppedBrokers<'_> {
         partition: PartitionView<'_>,
         min_isrs: &MinIsrLookup<'_>,
     ) -> Option<PartitionOutcome> {
-        self.effect_under_leader(partition, min_isrs).or_else(|| {
-            self.effect_on_election(partition, min_isrs).map(PartitionOutcome::Shortfall)
+        let topic = partition.topic();
+        self.effect_with_minimum(partition, &|brokers| min_isrs.get(topic, brokers).known)
+    }
+
+    /// Whether a minimum that is unknown can make the effect worse than `known_outcome`. Only the brokers that remain count,
+    /// because one of them leads after the stop.
+    pub(super) fn possible_effect_on(
+        &self,
+        partition: PartitionView<'_>,
+        min_isrs: &MinIsrLookup<'_>,
+        known_outcome: Option<&PartitionOutcome>,
+    ) -> Option<PossibleShortfall> {
+        let mut remaining_replicas = partition.replicas().to_vec();
+        remaining_replicas.retain(|id| self.remains(*id));
+        let unknown_broker = min_isrs.get(partition.topic(), &remaining_replicas).unknown_broker?;
+        let worst_outcome = self.effect_with_minimum(partition, &|_| usize::MAX)?;
+        let is_blocking = worst_outcome.is_blocking();
+        let is_worse = known_outcome.is_none_or(|known| is_blocking && !known.is_blocking());
+        is_worse.then_some(PossibleShortfall { unknown_broker, is_blocking })
+    }
+
+    fn effect_with_minimum(
+        &self,
+        partition: PartitionView<'_>,
+        min_isr_on: &MinIsrOn<'_>,
+    ) -> Option<PartitionOutcome> {
+        self.effect_under_leader(partition, min_isr_on).or_else(|| {
+            self.effect_on_election(partition, min_isr_on).map(PartitionOutcome::Shortfall)
         })
     }
 
@@ -60,7 +103,7 @@ impl StoppedBrokers<'_> {
     fn effect_on_election(
         &self,
         partition: PartitionView<'_>,
-        min_isrs: &MinIsrLookup<'_>,
+        min_isr_on: &MinIsrOn<'_>,
     ) -> Option<ReplicaShortfall> {
         let (replicas, isr) = (partition.replicas(), partition.isr());
         let has_leader = partition.leader().is_some() && isr.iter().any(|id| self.is_reliable(*id));
@@ -69,7 +112,7 @@ impl StoppedBrokers<'_> {
         if has_leader || replicas.len() == 1 || !replicas.iter().any(is_needed) {
             return None;
         }
-        let min_isr = min_isrs.get(partition.topic(), &replicas).min(replicas.len());
+        let min_isr = min_isr_on(&replicas).min(replicas.len());
         Some(ReplicaShortfall {
             is_blocking: true,
             is_before_election: true,
@@ -99,16 +142,18 @@ impl StoppedBrokers<'_> {
     fn effect_under_leader(
         &self,
         partition: PartitionView<'_>,
-        min_isrs: &MinIsrLookup<'_>,
+        min_isr_on: &MinIsrOn<'_>,
     ) -> Option<PartitionOutcome> {
         partition.leader()?;
-        let outcome = self.current_effect(partition, min_isrs);
-        let is_blocking = |outcome: &PartitionOutcome| matches!(outcome, PartitionOutcome::Shortfall(shortfall) if shortfall.is_blocking);
-        if !partition.is_reassigning() || outcome.as_ref().is_some_and(is_blocking) {
+        let outcome = self.current_effect(partition, min_isr_on);
+        if !partition.is_reassigning()
+            || outcome.as_ref().is_some_and(PartitionOutcome::is_blocking)
+        {
             return outcome;
         }
-        match self.effect_after_reassignment(partition, min_isrs).map(PartitionOutcome::Shortfall) {
-            Some(later_outcome) if is_blocking(&later_outcome) => Some(later_outcome),
+        match self.effect_after_reassignment(partition, min_isr_on).map(PartitionOutcome::Shortfall)
+        {
+            Some(later_outcome) if later_outcome.is_blocking() => Some(later_outcome),
             later_outcome => outcome.or(later_outcome),
         }
     }
@@ -132,11 +177,11 @@ impl StoppedBrokers<'_> {
     fn current_effect(
         &self,
         partition: PartitionView<'_>,
-        min_isrs: &MinIsrLookup<'_>,
+        min_isr_on: &MinIsrOn<'_>,
     ) -> Option<PartitionOutcome> {
         let (image, replicas, isr) = (partition.image(), partition.replicas(), partition.isr());
         // `Partition.effectiveMinIsr`, 4.3.1.
-        let min_isr = min_isrs.get(partition.topic(), &replicas).min(replicas.len());
+        let min_isr = min_isr_on(&replicas).min(replicas.len());
         if isr.iter().filter(|id| self.remains(**id)).count() >= min_isr {
             return None;
         }
@@ -167,10 +212,10 @@ impl StoppedBrokers<'_> {
     fn effect_after_reassignment(
         &self,
         partition: PartitionView<'_>,
-        min_isrs: &MinIsrLookup<'_>,
+        min_isr_on: &MinIsrOn<'_>,
     ) -> Option<ReplicaShortfall> {
         let target = target_replicas(partition);
-        let min_isr = min_isrs.get(partition.topic(), &target).min(target.len());
+        let min_isr = min_isr_on(&target).min(target.len());
         // These replicas are in sync then (`reassignment::complete`).
         let is_reduced = partition.adding().len() < partition.removing().len();
         let mut isr = target.clone();

@@ -105,7 +105,7 @@ fn plan_rebalance(
         last_topic.take_if(|(topic, ..)| *topic != key.0);
         let (_, is_included) =
             *last_topic.get_or_insert_with(|| (key.0, ctx.intent.rebalances(name)));
-        let min_isr = min_isrs.get(partition.topic(), &partition.replicas());
+        let min_isr = min_isrs.get(partition.topic(), &partition.replicas()).known;
         replicas_to_replace
             .extend(offline_replicas(image, partition).filter_map(|(id, _)| Some((position?, id))));
         let is_pinned = pinned_partitions.contains(&key);

@@ -49,7 +49,7 @@ pub(super) fn plan_factor_changes(
             if count == change.factor || !model.partition(partition).is_movable {
                 continue;
             }
-            let min_isr = min_isrs.get(view, &model.partition_view(partition).replicas());
+            let min_isr = min_isrs.get(view, &model.partition_view(partition).replicas()).known;
             let is_increase = count < change.factor;
             let replicas = if is_increase && count < min_isr {
                 Err(FactorObstacle::StopsWrites { count, min_isr })

@@ -327,6 +327,8 @@ fn abandon_copies(
         target.clone_from(from);
     }
     let min_isr = min_isrs.get(view.topic(), &target);
+    // As for the start of a move, a value that is unknown does not keep a partition from regaining a replica.
+    let min_isr = if view.is_under_replicated() { min_isr.known } else { min_isr.highest() };
     let is_safe = target.iter().any(|id| view.is_in_sync(*id) && has_read_intent(ctx, *id))
         && wait_reasons::needed_stoppable_broker(view, &target, min_isr).is_none();
     eligibility.reassign(view.topic(), &partition, &target).filter(|_| is_safe)

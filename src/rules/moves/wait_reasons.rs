@@ -19,7 +19,7 @@ use crate::image::{Image, Partition, PartitionView};
 use crate::rules::leader_eligibility::is_online;
 use crate::rules::maintenance::broker_reliability::BrokerDoubt;
 use crate::rules::maintenance::demotions::Demotions;
-use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
+use crate::rules::maintenance::min_isr_lookup::{MIN_ISR_REMEDY, MinIsrLookup};
 use crate::rules::new_partitions::has_uncordoned_dirs;
 
 /// Why a move waits.
@@ -29,6 +29,10 @@ pub(super) enum MoveDelay {
     NoSpace(BrokerId),
     StopsWrites,
     BelowMinIsr,
+    /// The move is safe only for some values of `min.insync.replicas`, and this broker has not reported its own.
+    UnknownMinIsr(BrokerId),
+    /// The same, while the first request for a file still runs.
+    AwaitsBrokerFiles,
     /// Protection refuses this destination.
     KeepsFewerRecords(BrokerId),
     UnderMinIsr,
@@ -53,6 +57,7 @@ impl MoveDelay {
                 | Self::NoSpace(_)
                 | Self::StopsWrites
                 | Self::BelowMinIsr
+                | Self::UnknownMinIsr(_)
                 | Self::KeepsFewerRecords(_)
         )
     }
@@ -79,6 +84,14 @@ impl MoveDelay {
                 "{name} would have fewer replicas than min.insync.replicas. Lower that setting for its topic, \
                  while all replicas of the topic are in sync"
             ),
+            Self::UnknownMinIsr(id) => format!(
+                "{name} waits until broker {} reports its file, because min.insync.replicas decides whether its move is \
+                 safe. Correct the cause that `yakt doctor` shows on the active controller, or {MIN_ISR_REMEDY}",
+                id.0
+            ),
+            Self::AwaitsBrokerFiles => {
+                format!("{name} waits until the brokers report their min.insync.replicas")
+            }
             Self::KeepsFewerRecords(id) => format!(
                 "{name} is protected, and broker {} would keep fewer of its records. Set the key that differs on the topic, or \
                  change it on that broker",
@@ -140,9 +153,24 @@ pub(super) fn check_move_start(
     }
     let brokers = [&*planned_move.from, &*planned_move.to].concat();
     let min_isr = min_isrs.get(partition.topic(), &brokers);
-    check_replica_counts(image, partition, planned_move, min_isr)?;
-    needed_stoppable_broker(partition, &planned_move.to, min_isr)
-        .map_or(Ok(()), |id| Err(MoveDelay::StopApproved(id)))
+    let check_with = |min_isr| {
+        check_replica_counts(image, partition, planned_move, min_isr)?;
+        needed_stoppable_broker(partition, &planned_move.to, min_isr)
+            .map_or(Ok(()), |id| Err(MoveDelay::StopApproved(id)))
+    };
+    check_with(min_isr.known)?;
+    // Waiting would leave such a partition with fewer copies of its records.
+    let replaces_lost_replica =
+        planned_move.copies() && planned_move.removing().any(|id| !partition.is_in_sync(id));
+    match min_isr.unknown_broker {
+        Some(broker) if !replaces_lost_replica && check_with(min_isr.highest()).is_err() => {
+            Err(match min_isrs.has_pending_file {
+                true => MoveDelay::AwaitsBrokerFiles,
+                false => MoveDelay::UnknownMinIsr(broker),
+            })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The brokers that must have reported since the request before a move starts: the replicas that stay if others are removed

@@ -2,7 +2,9 @@
 //! mutation quota. Elections, changes of the ISR, the controller's own moves, cancelled reassignments and restored topics
 //! are not checked.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
@@ -15,7 +17,6 @@ use crate::ids::{BrokerId, ConfigKind, ConfigResource};
 use crate::image::TopicView;
 use crate::records::Record;
 use crate::refusal::Refusal;
-use crate::rules::configs::broker_values::ReportedFiles;
 use crate::rules::configs::{MIN_INSYNC_REPLICAS, Overrides};
 use crate::rules::{Decision, DecisionContext, ReadContext, SoftStateChange, reassignment};
 
@@ -54,8 +55,8 @@ pub struct NewTopicShape<'a> {
 pub struct PolicyGuard<'a> {
     read_context: ReadContext<'a>,
     policy: Option<Arc<TopicPolicy>>,
-    broker_files: &'a ReportedFiles,
-    /// Made when it is first needed.
+    /// This and the next are made when they are first needed.
+    defaults: OnceCell<Rc<TopicDefaultValues<'a>>>,
     protection: Option<ProtectionCheck<'a>>,
     /// The partitions that the request has created so far.
     added_partition_count: usize,
@@ -69,8 +70,8 @@ impl<'a> PolicyGuard<'a> {
     pub fn of(ctx: &DecisionContext<'a>) -> Self {
         Self {
             read_context: ctx.view,
-            policy: TopicPolicy::from_cache(&ctx.view, &ctx.soft_state.policy_cache),
-            broker_files: &ctx.soft_state.broker_files,
+            policy: TopicPolicy::from_cache(ctx.view.image, &ctx.soft_state.policy_cache),
+            defaults: OnceCell::new(),
             protection: None,
             added_partition_count: 0,
             inheriting_topics: BTreeMap::new(),
@@ -88,8 +89,9 @@ impl<'a> PolicyGuard<'a> {
             configs,
         } = topic;
         let total = self.total_partitions_after_adding(partitions);
+        let Some(defaults) = self.defaults() else { return Ok(()) };
         self.check_rules(|policy, report| {
-            let configs = topic_values(configs, &policy.defaults);
+            let configs = topic_values(configs, &defaults);
             let partitions = Some(partitions);
             let configs = Some(&configs);
             let shape_after = TopicShape {
@@ -245,12 +247,13 @@ impl<'a> PolicyGuard<'a> {
             }
             _ => Vec::new(),
         };
+        let Some(defaults) = self.defaults() else { return Ok(()) };
         self.check_rules(|policy, report| {
             for change in &unsafe_changes {
                 policy.report_protection(name, Some(change), report);
             }
             let (old_values, new_values) =
-                (topic_values(before, &policy.defaults), topic_values(after, &policy.defaults));
+                (topic_values(before, &defaults), topic_values(after, &defaults));
             let (old_shape, new_shape) =
                 (shape_from_configs(&old_values), shape_from_configs(&new_values));
             policy.report_violations(name, Some(old_shape), new_shape, &mut |violation| {
@@ -322,9 +325,15 @@ impl<'a> PolicyGuard<'a> {
         policy.is_some_and(|policy| policy.is_protected(topic) || policy.warns_of_deletion(topic))
     }
 
+    /// `None` without a policy.
+    fn defaults(&self) -> Option<Rc<TopicDefaultValues<'a>>> {
+        self.policy.as_ref()?;
+        let new_defaults = || Rc::new(TopicDefaultValues::new(&self.read_context));
+        Some(Rc::clone(self.defaults.get_or_init(new_defaults)))
+    }
+
     fn protection(&mut self) -> &mut ProtectionCheck<'a> {
-        self.protection
-            .get_or_insert_with(|| ProtectionCheck::new(&self.read_context, self.broker_files))
+        self.protection.get_or_insert_with(|| ProtectionCheck::new(&self.read_context))
     }
 
     fn total_partitions_after_adding(&self, partitions: usize) -> usize {
@@ -377,13 +386,13 @@ impl<'a> PolicyGuard<'a> {
 fn is_min_isr_of_smallest_partition(topic: TopicView<'_>, values: &TopicValues<'_>) -> bool {
     let sizes = topic.partitions().map(|partition| reassignment::target_replicas(partition).len());
     sizes.min().is_some_and(|size| {
-        values.value_by_name(MIN_INSYNC_REPLICAS) == Some(&PolicyValue::Number(size as f64))
+        values.values_by_name(MIN_INSYNC_REPLICAS) == [&PolicyValue::Number(size as f64)]
     })
 }
 
 fn topic_values<'a>(
     overrides: &Overrides<'_>,
-    defaults: &'a TopicDefaultValues,
+    defaults: &'a TopicDefaultValues<'a>,
 ) -> TopicValues<'a> {
     TopicValues::new(overrides.iter().map(|(key, value)| (*key, *value)), defaults)
 }

@@ -9,7 +9,7 @@ use crate::ids::{BrokerId, ConfigResource};
 use crate::image::TopicView;
 use crate::rules::ReadContext;
 use crate::rules::config_keys::{self, ConfigKey, TOPIC};
-use crate::rules::configs::broker_values::{BrokerValues, ReportedFiles, dynamic_value};
+use crate::rules::configs::broker_values::{BrokerValues, dynamic_value};
 use crate::rules::configs::{Overrides, UNCLEAN_LEADER_ELECTION_ENABLE};
 
 const REMOTE_STORAGE: &str = "remote.storage.enable";
@@ -101,16 +101,15 @@ impl fmt::Display for UnsafeChange {
 pub(super) struct ProtectionCheck<'a> {
     view: ReadContext<'a>,
     values: BrokerValues<'a>,
-    files: &'a ReportedFiles,
     /// The dynamic configurations of brokers after the accepted parts of the request, by the name of the resource. Two
     /// changes can lower a value together although neither does alone.
     changed_defaults: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 impl<'a> ProtectionCheck<'a> {
-    pub(super) fn new(view: &ReadContext<'a>, files: &'a ReportedFiles) -> Self {
+    pub(super) fn new(view: &ReadContext<'a>) -> Self {
         let values = BrokerValues::of(view);
-        Self { view: *view, values, files, changed_defaults: BTreeMap::new() }
+        Self { view: *view, values, changed_defaults: BTreeMap::new() }
     }
 
     /// What is unsafe about this change of a topic's own configuration: at most one entry for each key.
@@ -283,13 +282,10 @@ impl<'a> ProtectionCheck<'a> {
         if is_controller || key.behind.is_empty() || image.is_sessionless(node) {
             return known(&self.values.local_value(key).unwrap_or_default(), None);
         }
-        let unknown = |reason: &str| AppliedValue::Unknown(node, reason.to_owned());
-        let Some(broker) = image.broker(node) else { return unknown("it is not registered") };
-        let file = self.files.get(&node).filter(|file| file.broker_epoch == broker.epoch);
-        match file.map(|file| file.values.as_ref().map(|values| values.get(key.name))) {
-            Some(Ok(Some(text))) => known(text, own_source),
-            Some(Err(reason)) => unknown(reason),
-            Some(Ok(None)) | None => unknown("it has not responded yet"),
+        match self.values.file_of(node).map(|values| values.get(key.name)) {
+            Ok(Some(text)) => known(text, own_source),
+            Ok(None) => AppliedValue::Unknown(node, "it has not responded yet".to_owned()),
+            Err(reason) => AppliedValue::Unknown(node, reason.to_owned()),
         }
     }
 }

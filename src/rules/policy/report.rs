@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::rule::TOPICS;
-use super::values::TopicValues;
+use super::values::{TopicDefaultValues, TopicValues};
 use super::violations::{TopicShape, Violation};
 use super::{
     PolicyMode, TopicPolicy, file, outdated_voters, stored_entries, stored_modes,
@@ -125,9 +125,9 @@ impl PolicyReport {
         image_after: &Image,
         listing: &PolicyListing,
     ) -> Self {
-        let compile = |image| TopicPolicy::of(&ReadContext { image, ..*view });
-        let old_policy = image_before.map(compile);
-        let policy = compile(image_after);
+        let old_policy = image_before.map(TopicPolicy::of);
+        let policy = TopicPolicy::of(image_after);
+        let defaults = TopicDefaultValues::new(&ReadContext { image: image_after, ..*view });
         let mut lists = ReportLists::new(&policy, old_policy.as_ref(), listing);
         if listing.topic.is_none() {
             let total = image_after.counts().partitions;
@@ -149,7 +149,7 @@ impl PolicyReport {
                 lists.add_topic(topic.name());
                 if is_allowed(AclOperation::DescribeConfigs) {
                     lists.add_violations(|policy, on_violation| {
-                        check_topic_rules(policy, image_after, topic, on_violation)
+                        check_topic_rules(policy, &defaults, image_after, topic, on_violation)
                     });
                 }
             }
@@ -182,13 +182,14 @@ impl PolicyReport {
 /// Compares an existing topic with the rules. Of partitions with different numbers of replicas, the fewest and the most count.
 fn check_topic_rules(
     policy: &TopicPolicy,
+    defaults: &TopicDefaultValues<'_>,
     image: &Image,
     topic: TopicView<'_>,
     on_violation: &mut dyn FnMut(Violation<'_>),
 ) {
     let overrides = image.config(&ConfigResource::topic(topic.name()));
     let configs =
-        TopicValues::new(overrides.into_iter().flat_map(|config| config.iter()), &policy.defaults);
+        TopicValues::new(overrides.into_iter().flat_map(|config| config.iter()), defaults);
     let sizes = || {
         topic
             .partitions()

@@ -19,9 +19,9 @@ use super::report::{PolicyListing, PolicyReport};
 use super::*;
 use crate::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest};
 use crate::ids::ConfigResource;
-use crate::rules::configs::broker_values::ReportedFile;
+use crate::observations::broker_files::ReportedFiles;
+use crate::rules::SoftStateChange;
 use crate::rules::test_cluster::{TestCluster, broker_ids, topic_id};
-use crate::rules::{SoftStateChange, config_keys};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -200,11 +200,8 @@ fn assert_contains(outcome: String, part: &str) {
 fn absent_or_satisfied_rules_change_no_decision() {
     let mut without_policy = TestCluster::new().with_brokers(4);
     assert!(
-        TopicPolicy::from_cache(
-            &without_policy.decision_context(0),
-            &without_policy.soft_state.policy_cache
-        )
-        .is_none()
+        TopicPolicy::from_cache(&without_policy.image, &without_policy.soft_state.policy_cache)
+            .is_none()
     );
     let with_policy = cluster_with_rules("all.replication.factor=2..");
     let request = create_request(&["a 2 2 retention.ms=5", "a/b 1 2", "c 1 9"]);
@@ -429,19 +426,29 @@ fn protected_cluster() -> TestCluster {
         "p.topics=prod[.].*|__consumer_offsets\np.except=.*-changelog\np.protect=true",
     );
     change_policy(&mut cluster, PolicyAction::Protect(vec!["named".to_owned()])).unwrap();
-    (1..=4).for_each(|id| report_file(&mut cluster, id, ""));
+    (1..=4).for_each(|id| cluster.report_file(id, ""));
     cluster
 }
 
-/// Lets a broker report Kafka's defaults, except for these `TOPIC_KEY=VALUE`.
-fn report_file(cluster: &mut TestCluster, id: i32, spec: &'static str) {
-    let defaults = config_keys::TOPIC.iter().filter_map(|key| Some((key.name, key.default?)));
-    let entries = defaults.chain(spec.split_whitespace().filter_map(|word| word.split_once('=')));
-    let file = ReportedFile {
-        broker_epoch: cluster.image.broker(BrokerId(id)).unwrap().epoch,
-        values: Ok(entries.map(|(key, value)| (key, value.to_owned())).collect()),
-    };
-    Arc::make_mut(&mut cluster.soft_state.broker_files).insert(BrokerId(id), file);
+#[test]
+fn rules_judge_the_defaults_in_the_files_of_the_brokers() {
+    let cluster = TestCluster::new().with_brokers(3).with_topic("old", &[&[1]]);
+    let mut cluster = set_rules(cluster, "r.config.retention.ms=2d..");
+    cluster.settings.given.insert("log.retention.hours".to_owned(), "168".to_owned());
+    assert_contains(cluster.create_topic("a 1 1"), "retention.ms of a must be at least");
+    assert_contains(cluster.create_topic("a 1 1"), "is unknown, because no broker has reported");
+    assert_eq!(cluster.create_topic("own 1 1 retention.ms=604800000"), OK);
+    assert_eq!(cluster.create_topic("compacted 1 1 cleanup.policy=compact"), OK);
+    assert_eq!(cluster.alter_configs(TOPIC, "old", "max.message.bytes=2000000"), OK);
+    assert_contains(cluster.alter_configs(TOPIC, "old", "retention.ms=1000"), "is 1000 (1s)");
+    assert_contains(cluster.alter_configs(TOPIC, "own", "retention.ms"), "is unknown");
+
+    cluster.report_file(1, "retention.ms=259200000");
+    assert_eq!(cluster.create_topic("a 1 1"), OK, "the others do not count yet");
+    cluster.report_file(3, "retention.ms=86400000");
+    assert_contains(cluster.create_topic("b 1 1"), "is 86400000 (1d) by default");
+    let mut cluster = cluster.with_fenced_brokers(&[3]);
+    assert_eq!(cluster.create_topic("b 1 1"), OK);
 }
 
 /// Four brokers whose files are unknown, and the protected topic `t` on brokers 1 and 2, with these `KEY=VALUE`.
@@ -461,18 +468,18 @@ fn omitted_key_is_judged_by_the_files_of_the_topics_brokers() {
          broker 1. The broker has not reported its file: it has not responded yet. To allow it, add the topic to p.except \
          with yakt policy."
     );
-    report_file(&mut cluster, 1, "");
-    report_file(&mut cluster, 2, "retention.ms=5000");
+    cluster.report_file(1, "");
+    cluster.report_file(2, "retention.ms=5000");
     assert_contains(
         cluster.alter_configs(TOPIC, "t", "retention.ms"),
         "cannot be lowered from 604800000 (7d) to 5000 (5s), the default of broker 2.",
     );
-    report_file(&mut cluster, 2, "retention.ms=-1");
-    let known_files = cluster.soft_state.broker_files.clone();
-    let files = Arc::make_mut(&mut cluster.soft_state.broker_files);
+    cluster.report_file(2, "retention.ms=-1");
+    let mut files = ReportedFiles::clone(&cluster.broker_files.current());
     files.get_mut(&BrokerId(2)).unwrap().broker_epoch -= 1;
+    cluster.broker_files.replace(files);
     assert_contains(cluster.alter_configs(TOPIC, "t", "retention.ms"), "file of broker 2");
-    cluster.soft_state.broker_files = known_files;
+    cluster.report_file(2, "retention.ms=-1");
     assert_eq!(cluster.alter_configs(TOPIC, "t", "retention.ms"), OK, "3 and 4 have no replica");
     assert_contains(
         cluster.alter_configs(TOPIC, "t", "retention.ms=2592000000"),
@@ -507,7 +514,7 @@ fn unknown_file_allows_only_changes_that_are_safe_with_any_value() {
 fn protection_covers_compaction_and_unclean_elections() {
     let mut cluster =
         cluster_with_protected_topic("cleanup.policy=compact min.compaction.lag.ms=31536000000");
-    (1..=4).for_each(|id| report_file(&mut cluster, id, ""));
+    (1..=4).for_each(|id| cluster.report_file(id, ""));
     assert_contains(
         cluster.replace_configs(TOPIC, "t", "cleanup.policy=compact"),
         "min.compaction.lag.ms cannot be lowered from 31536000000 (365d) to 0",
@@ -576,14 +583,14 @@ fn each_broker_has_its_own_layers() {
 fn replica_is_not_assigned_to_a_broker_that_keeps_less() {
     let mut cluster = cluster_with_protected_topic("segment.ms=5000");
     for (id, spec) in [(1, "retention.ms=-1"), (3, ""), (4, "retention.ms=-1")] {
-        report_file(&mut cluster, id, spec);
+        cluster.report_file(id, spec);
     }
     assert_contains(
         cluster.reassign_partition("t", Some(&[1, 3])),
         "from -1 (unlimited) to 604800000 (7d), the default of broker 3.",
     );
     assert_eq!(cluster.reassign_partition("t", Some(&[1, 2, 4])), OK);
-    report_file(&mut cluster, 2, "retention.ms=-1");
+    cluster.report_file(2, "retention.ms=-1");
     assert_eq!(cluster.alter_configs(TOPIC, "t", "retention.ms=-1"), OK);
     assert_eq!(cluster.reassign_partition("t", Some(&[1, 2, 3, 4])), OK);
 }
@@ -825,10 +832,7 @@ fn invalid_entry_is_reported_and_others_apply() {
         "Rule a: partitions of t is 3, and must be at most 2."
     );
     let mut health = crate::rules::health::ClusterHealth::default();
-    health.add_policy_problems(
-        &cluster.decision_context(0),
-        &TopicPolicy::of(&cluster.decision_context(0)),
-    );
+    health.add_policy_problems(&cluster.decision_context(0), &TopicPolicy::of(&cluster.image));
     assert_eq!(
         (&*health.problems[0].name, &health.problems[0].objects[..]),
         ("unreadable_policy", &["a", "b"].map(String::from)[..])

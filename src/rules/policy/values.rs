@@ -1,11 +1,13 @@
 //! The values that rules compare: the effective configuration of a topic, ranges, lists of allowed values, and units.
 
+use std::cell::OnceCell;
 use std::fmt;
 
 use crate::input_grammar::parse_duration_ms;
 use crate::rules::ReadContext;
-use crate::rules::config_keys::{self, BROKER, ConfigKey, ConfigType, TOPIC, UpdateMode};
-use crate::rules::configs::{ConfigLayers, Overrides, values};
+use crate::rules::config_keys::{self, ConfigKey, ConfigType, TOPIC};
+use crate::rules::configs::broker_values::{BrokerValues, unfenced_kafka_brokers};
+use crate::rules::configs::values;
 use crate::text_normalization::{list, trim};
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -36,6 +38,8 @@ pub(super) enum PolicyValue {
     Number(f64),
     /// The sorted elements of a list; other types have one element.
     Texts(Vec<String>),
+    /// The topic takes it from the files of the brokers, and none has reported its file. No limit allows it.
+    Unknown,
 }
 
 impl PolicyValue {
@@ -65,47 +69,57 @@ impl PolicyValue {
             Self::Number(number) => NumberText(*number, field).to_string(),
             Self::Texts(elements) if elements.is_empty() => "empty".to_owned(),
             Self::Texts(elements) => elements.join(","),
+            Self::Unknown => "unknown".to_owned(),
         }
     }
 }
 
-/// The value of each key of [`TOPIC`] for topics that do not set it.
-#[derive(Debug)]
-pub(super) struct TopicDefaultValues(Vec<Option<PolicyValue>>);
+/// The values that the brokers apply to topics that do not set a key. Each key is looked up when it is first needed.
+pub(super) struct TopicDefaultValues<'a> {
+    brokers: BrokerValues<'a>,
+    /// By the position of the key in [`TOPIC`].
+    values: Vec<OnceCell<Vec<PolicyValue>>>,
+}
 
-impl TopicDefaultValues {
-    /// The defaults of a broker with these dynamic configurations. Brokers ignore dynamic values of read-only keys.
-    pub(super) fn new<'a>(
-        view: &ReadContext<'a>,
-        broker: &Overrides<'a>,
-        cluster: &Overrides<'a>,
-    ) -> Self {
-        let dynamic_only = |layer: &Overrides<'a>| {
-            let is_dynamic = |key: &ConfigKey| key.update != UpdateMode::ReadOnly;
-            let mut layer = layer.clone();
-            layer.retain(|name, _| config_keys::find(BROKER, name).is_some_and(is_dynamic));
-            layer
+impl<'a> TopicDefaultValues<'a> {
+    pub(super) fn new(view: &ReadContext<'a>) -> Self {
+        Self { brokers: BrokerValues::of(view), values: vec![OnceCell::new(); TOPIC.len()] }
+    }
+
+    /// A broker that has not reported its file does not count while another one has, so a restart refuses no request.
+    fn look_up(&self, key: &'static ConfigKey) -> Vec<PolicyValue> {
+        let brokers = &self.brokers;
+        let defaults =
+            unfenced_kafka_brokers(brokers.image).map(|it| brokers.default_on(key, it.id));
+        let defaults: Vec<_> = defaults.collect();
+        let mut texts: Vec<_> = match defaults.as_slice() {
+            [] => vec![
+                brokers.cluster_value(key).map(Into::into).or_else(|| brokers.local_value(key)),
+            ],
+            defaults if defaults.iter().all(Result::is_err) => return vec![PolicyValue::Unknown],
+            _ => defaults.into_iter().flatten().collect(),
         };
-        let layers = ConfigLayers {
-            node: dynamic_only(broker),
-            cluster: dynamic_only(cluster),
-            ..ConfigLayers::of(view)
-        };
-        let value = |key| Some(PolicyValue::new(key, &layers.resolve(key).value?));
-        Self(TOPIC.iter().map(value).collect())
+        texts.sort_unstable();
+        texts.dedup();
+        texts.iter().flatten().map(|text| PolicyValue::new(key, text)).collect()
+    }
+
+    /// The distinct values of the key at this position in [`TOPIC`].
+    fn values_at(&self, key: usize) -> &[PolicyValue] {
+        self.values[key].get_or_init(|| self.look_up(&TOPIC[key]))
     }
 }
 
 /// The effective configuration of one topic. Keys are positions in [`TOPIC`].
 pub(super) struct TopicValues<'a> {
     overrides: Vec<(usize, PolicyValue)>,
-    defaults: &'a TopicDefaultValues,
+    defaults: &'a TopicDefaultValues<'a>,
 }
 
 impl<'a> TopicValues<'a> {
     pub(super) fn new<'k>(
         overrides: impl IntoIterator<Item = (&'k str, &'k str)>,
-        defaults: &'a TopicDefaultValues,
+        defaults: &'a TopicDefaultValues<'a>,
     ) -> Self {
         let overrides = overrides.into_iter().filter(|(name, _)| !is_throttle_key(name));
         let overrides = overrides.filter_map(|(name, text)| {
@@ -120,28 +134,29 @@ impl<'a> TopicValues<'a> {
         self.overrides.iter().all(|(override_key, _)| *override_key != key)
     }
 
-    pub(super) fn value_at(&self, key: usize) -> Option<&PolicyValue> {
-        let configured_value = self
-            .overrides
-            .iter()
-            .find(|(override_key, _)| *override_key == key)
-            .map(|(_, value)| value);
-        let value = configured_value.or(self.defaults.0[key].as_ref())?;
-        match TOPIC[key].name.strip_prefix("local.") {
-            Some(name) if *value == PolicyValue::Number(SAME_AS_RETENTION) => {
-                self.value_by_name(name)
+    /// The values that the brokers apply. There are several only if the topic inherits the key, and the brokers differ.
+    pub(super) fn values_at(&self, key: usize) -> Vec<&PolicyValue> {
+        let own_value = self.overrides.iter().find(|(override_key, _)| *override_key == key);
+        let values = own_value
+            .map_or_else(|| self.defaults.values_at(key), |(_, value)| std::slice::from_ref(value));
+        let resolve = |value| match TOPIC[key].name.strip_prefix("local.") {
+            Some(name) if value == &PolicyValue::Number(SAME_AS_RETENTION) => {
+                self.values_by_name(name)
             }
-            _ => Some(value),
-        }
+            _ => vec![value],
+        };
+        values.iter().flat_map(resolve).collect()
     }
 
-    pub(super) fn value_by_name(&self, name: &str) -> Option<&PolicyValue> {
-        self.value_at(topic_key_index(name)?)
+    pub(super) fn values_by_name(&self, name: &str) -> Vec<&PolicyValue> {
+        topic_key_index(name).map(|key| self.values_at(key)).unwrap_or_default()
     }
 
-    /// Whether `cleanup.policy` includes `delete`. Otherwise the retention has no effect.
-    pub(super) fn has_delete_policy(&self) -> bool {
-        self.value_by_name(CLEANUP_POLICY).is_some_and(|policy| policy.has_element("delete"))
+    /// Whether `cleanup.policy` can include `delete`. Otherwise the retention has no effect.
+    pub(super) fn may_have_delete_policy(&self) -> bool {
+        let may_delete =
+            |it: &&PolicyValue| it.has_element("delete") || **it == PolicyValue::Unknown;
+        self.values_by_name(CLEANUP_POLICY).iter().any(may_delete)
     }
 }
 

@@ -87,16 +87,17 @@ impl TopicPolicy {
                 report(ViolationCause::Name(text));
             }
             for (field, allowed_values) in &rule.limits {
-                let Some(value) = new_values.field_value(*field) else { continue };
-                let distance = allowed_values.distance_to_value(value);
-                let is_no_worse = |old_value: &PolicyValue| {
-                    old_value == value || distance < allowed_values.distance_to_value(old_value)
+                let is_violation = |value: &&PolicyValue| {
+                    let distance = allowed_values.distance_to_value(value);
+                    let is_no_worse = |old_value: &PolicyValue| {
+                        old_value == *value
+                            || *old_value != PolicyValue::Unknown
+                                && distance < allowed_values.distance_to_value(old_value)
+                    };
+                    let mut old_values = old_values.iter().flat_map(|it| it.field_values(*field));
+                    distance > 0.0 && !old_values.any(is_no_worse)
                 };
-                if distance > 0.0
-                    && !old_values
-                        .as_ref()
-                        .and_then(|values| values.field_value(*field))
-                        .is_some_and(is_no_worse)
+                if let Some(value) = new_values.field_values(*field).into_iter().find(is_violation)
                 {
                     let is_default = new_values.is_default(*field);
                     report(ViolationCause::Value {
@@ -141,7 +142,6 @@ struct ShapeValues<'a> {
     shape: TopicShape<'a>,
     partition_count: Option<PolicyValue>,
     replication_factor: Option<PolicyValue>,
-    has_delete_policy: bool,
 }
 
 impl<'a> ShapeValues<'a> {
@@ -151,16 +151,19 @@ impl<'a> ShapeValues<'a> {
             shape,
             partition_count: shape.partition_count.map(number),
             replication_factor: shape.replication_factor.map(number),
-            has_delete_policy: shape.configs.is_some_and(TopicValues::has_delete_policy),
         }
     }
 
-    fn field_value(&self, field: LimitedField) -> Option<&PolicyValue> {
-        match field {
-            LimitedField::Partitions => self.partition_count.as_ref(),
-            LimitedField::ReplicationFactor => self.replication_factor.as_ref(),
-            LimitedField::Config(_, true) if !self.has_delete_policy => None,
-            LimitedField::Config(key, _) => self.shape.configs?.value_at(key),
+    fn field_values(&self, field: LimitedField) -> Vec<&PolicyValue> {
+        match (field, self.shape.configs) {
+            (LimitedField::Partitions, _) => Vec::from_iter(&self.partition_count),
+            (LimitedField::ReplicationFactor, _) => Vec::from_iter(&self.replication_factor),
+            (LimitedField::Config(key, is_retention), Some(configs))
+                if !is_retention || configs.may_have_delete_policy() =>
+            {
+                configs.values_at(key)
+            }
+            (LimitedField::Config(..), _) => Vec::new(),
         }
     }
 
@@ -213,6 +216,17 @@ impl fmt::Display for Violation<'_> {
         }
         match self.cause {
             ViolationCause::Name(pattern) => write!(f, "the name {topic} must match {pattern}."),
+            ViolationCause::Value {
+                field, value: PolicyValue::Unknown, allowed_values, ..
+            } => {
+                let field = field.name();
+                write!(
+                    f,
+                    "{field} of {topic} must be {}, and is unknown, because no broker has reported its file. Set it on the \
+                     topic or for the cluster, or correct the cause that yakt doctor shows on the active controller.",
+                    allowed_values.display_text(field)
+                )
+            }
             ViolationCause::Value { field, value, is_default, allowed_values: allowed } => {
                 let field = field.name();
                 let source = if is_default { " by default" } else { "" };

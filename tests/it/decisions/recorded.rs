@@ -120,6 +120,7 @@ impl Step {
                 quorum: &QuorumView::default(),
                 caller: &caller,
                 settings: &recorded_settings(),
+                broker_files: &Default::default(),
                 version: self.version,
                 random: || RandomSource::seeded(1),
             },

@@ -253,6 +253,7 @@ impl Fakes {
             quorum: &published_state.quorum,
             caller,
             settings: &self.settings,
+            broker_files: &published_state.broker_files,
             version,
             random: || RandomSource::seeded(1),
         };

@@ -12,13 +12,10 @@ use kafka_protocol::messages::incremental_alter_configs_request::{
 use super::{RestorePlan, check_error_code, str_bytes};
 use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
 use crate::describe::resource_name_format::resource_type;
-use crate::ids::{ConfigResource, QuorumView};
+use crate::ids::ConfigResource;
 use crate::image::{Image, TopicView};
 use crate::rules::policy::TopicPolicy;
 use crate::rules::stored_features::{StoredState, config_record};
-use crate::rules::{Caller, ReadContext};
-use crate::settings::Settings;
-use crate::time_and_random::RandomSource;
 
 /// The errors with which the controller refuses one resource, whoever asks.
 const REFUSALS: [ResponseError; 3] = [
@@ -83,26 +80,14 @@ impl RestorePlan {
         if self.stored_keys.is_empty() {
             return Vec::new();
         }
-        let current_policy = policy_of(current_image);
-        let restored_policy = policy_of(&self.image_with_configs(current_image));
+        let current_policy = TopicPolicy::of(current_image);
+        let restored_policy = TopicPolicy::of(&self.image_with_configs(current_image));
         let names = current_image.topics().map(TopicView::name);
         names
             .filter(|name| current_policy.is_protected(name) && !restored_policy.is_protected(name))
             .map(str::to_owned)
             .collect()
     }
-}
-
-/// Protection does not depend on the controller's file.
-fn policy_of(image: &Image) -> TopicPolicy {
-    TopicPolicy::of(&ReadContext {
-        image,
-        quorum: &QuorumView::default(),
-        caller: &Caller::internal(),
-        settings: &Settings::default(),
-        version: 0,
-        random: RandomSource::from_entropy,
-    })
 }
 
 /// Sets these values, or only validates them. Returns the reason if the controller refuses them. A user who may not

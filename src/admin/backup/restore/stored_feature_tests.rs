@@ -51,7 +51,7 @@ fn example(feature: StoredFeature) -> Example {
             is_described: true,
             is_restored: true,
             outlasts_migration: true,
-            is_in_effect: |cluster| TopicPolicy::of(&cluster.decision_context(0)).is_protected("a"),
+            is_in_effect: |cluster| TopicPolicy::of(&cluster.image).is_protected("a"),
         },
         StoredFeature::Demotions => Example {
             key: "yakt.demoted.1",
@@ -286,7 +286,7 @@ fn cached_policy_follows_both_places() {
     let mut cluster = new_cluster(true).with_config(ConfigResource::cluster(), "a.b", "c");
     let cache = PolicyCache::default();
     let is_protected = |cluster: &TestCluster, topic| {
-        TopicPolicy::from_cache(&cluster.decision_context(0), &cache).unwrap().is_protected(topic)
+        TopicPolicy::from_cache(&cluster.image, &cache).unwrap().is_protected(topic)
     };
     set(&mut cluster, "yakt.protected.a", Some("true"));
     assert!(is_protected(&cluster, "a") && !is_protected(&cluster, "b"));

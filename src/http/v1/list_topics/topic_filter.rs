@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-use super::topic_lister::{TopicLister, parse_number, replication_factor, value_unless_assumed};
+use super::topic_lister::{TopicLister, parse_number, replication_factor};
 use super::{SizeSourcesJson, TOPICS_MAX, TopicsJson, TopicsQuery};
 use crate::http::broker_configs::{BrokerFiles, InheritedConfigs, brokers_with_unknown_file};
 use crate::http::extractors::parse_flag;
@@ -191,19 +191,15 @@ impl TopicFilter {
         TopicsJson { topics, total, next: next_topic, unknown_files, sizes }
     }
 
-    /// Topics with equal values stay in the order of names. Those with an assumed or unknown value come last in both directions.
+    /// Topics with equal values stay in the order of names. Those with an unknown value come last in both directions.
     fn sort_topics(&self, topics: &mut [TopicView<'_>], lister: &TopicLister<'_>) {
         let number = |topic: &TopicView<'_>| match self.order {
             TopicOrder::Partitions => Some(topic.partition_count() as i64),
             TopicOrder::ReplicationFactor => Some(replication_factor(*topic) as i64),
-            TopicOrder::MinInsyncReplicas => {
-                parse_number(value_unless_assumed(lister.min_isr_text(topic.name())))
-            }
+            TopicOrder::MinInsyncReplicas => parse_number(lister.min_isr_text(topic.name()).0),
             // No limit is the longest retention.
-            TopicOrder::Retention => {
-                parse_number(value_unless_assumed(lister.retention(topic.name())))
-                    .map(|ms| if ms == -1 { i64::MAX } else { ms })
-            }
+            TopicOrder::Retention => parse_number(lister.retention(topic.name()).0)
+                .map(|ms| if ms == -1 { i64::MAX } else { ms }),
             TopicOrder::Settings => Some(lister.topic_overrides(topic.name()).len() as i64),
             TopicOrder::Size => lister
                 .sizes?
@@ -221,11 +217,7 @@ impl TopicFilter {
                 sort_by_key(topics, |topic| Some(lister.count_conditions(*topic)), apply_direction)
             }
             TopicOrder::CleanupPolicy => {
-                sort_by_key(
-                    topics,
-                    |topic| value_unless_assumed(lister.cleanup_policy(topic.name())),
-                    apply_direction,
-                );
+                sort_by_key(topics, |topic| lister.cleanup_policy(topic.name()).0, apply_direction);
             }
             _ => sort_by_key(topics, number, apply_direction),
         }

@@ -18,12 +18,8 @@ use crate::rules::policy::TopicPolicy;
 const RETENTION_MS: &str = "retention.ms";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
-/// The value of a key for a topic, and why it is only assumed.
+/// The value of a key for a topic, or why it is not known.
 pub(super) type TopicValue<'a> = (Option<&'a str>, Option<Assumption>);
-
-pub(super) fn value_unless_assumed((value, assumption): TopicValue<'_>) -> Option<&str> {
-    value.filter(|_| assumption.is_none())
-}
 
 pub(super) fn parse_number(text: Option<&str>) -> Option<i64> {
     text?.trim().parse().ok()
@@ -107,10 +103,11 @@ impl<'a> TopicLister<'a> {
                 .into_iter()
                 .map(|(key, value)| (key.to_owned(), value.to_owned()))
         };
+        let min_isr = self.min_isr_text(name);
         let retention = self.retention(name);
         let cleanup_policy = self.cleanup_policy(name);
         let assumed_fields = [
-            ("min_insync_replicas", self.min_isr_text(name).1),
+            ("min_insync_replicas", min_isr.1),
             ("retention_ms", retention.1),
             ("cleanup_policy", cleanup_policy.1),
         ];
@@ -125,7 +122,7 @@ impl<'a> TopicLister<'a> {
             partition_count: topic.partition_count(),
             replication_factor: replication_factor(topic),
             states: self.count_conditions(topic).counts_by_name(),
-            min_insync_replicas: has_configs.then(|| self.min_isr(name)),
+            min_insync_replicas: (has_configs && min_isr.1.is_none()).then(|| self.min_isr(name)),
             retention_ms: parse_number(retention.0).filter(|_| has_configs),
             cleanup_policy: cleanup_policy.0.filter(|_| has_configs).map(str::to_owned),
             assumed: assumed_fields.filter(|_| has_configs).collect(),
