@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::records::UserScramCredentialRecord;
-use crate::rules::derive_scram_keys::{ITERATIONS, ScramHash};
+use crate::rules::derive_scram_keys::{ITERATIONS, SALT_SOURCE_BYTES, ScramHash, text_salt};
 use crate::time_and_random::RandomSource;
 
 /// Reads one option and derives the stored keys. Without a salt in the option, a random one is used.
@@ -100,7 +100,7 @@ fn decode_base64(key: &str, text: &str) -> anyhow::Result<Vec<u8>> {
 
 /// A salt must be unique, but not secret.
 fn random_salt(random: &RandomSource) -> Vec<u8> {
-    [random.uuid(), random.uuid()].iter().flat_map(|id| *id.as_bytes()).collect()
+    text_salt(&[(); SALT_SOURCE_BYTES].map(|()| random.below(256) as u8))
 }
 
 /// Only the mechanism of the option, because the rest may contain a password in any spelling.
@@ -147,12 +147,21 @@ mod tests {
     }
 
     #[test]
-    fn missing_salt_is_generated() {
-        let user = parse_record("SCRAM-SHA-512=[password=secret, name=alice]").expect("valid");
-        assert_eq!(
-            (user.name.as_str(), user.salt.0.len(), user.stored_key.0.len()),
-            ("alice", 32, 64)
-        );
+    fn generated_salts_are_unique_texts_as_in_kafka() {
+        let random = RandomSource::seeded(1);
+        let salts = [(); 5].map(|()| {
+            let user =
+                parse("SCRAM-SHA-512=[password=secret, name=alice]", &random).expect("valid");
+            assert_eq!((user.name.as_str(), user.stored_key.0.len()), ("alice", 64));
+            String::from_utf8(user.salt.0).expect("text")
+        });
+        for (index, salt) in salts.iter().enumerate() {
+            assert!((20..=26).contains(&salt.len()) && !salts[..index].contains(salt), "{salts:?}");
+            assert!(
+                salt.chars().all(|ch| ch.is_ascii_digit() || ch.is_ascii_lowercase()),
+                "{salt}"
+            );
+        }
     }
 
     #[test]

@@ -12,6 +12,28 @@ use crate::records::UserScramCredentialRecord;
 /// The allowed numbers of iterations.
 pub const ITERATIONS: RangeInclusive<i32> = 4_096..=16_384;
 
+/// The number of random bytes that [`text_salt`] needs.
+pub(crate) const SALT_SOURCE_BYTES: usize = 17;
+
+/// A salt as Kafka's tools write it: 130 bits of these bytes in base 36 (`ScramFormatter.secureRandomString`, 4.3.1). Some
+/// clients decode a salt as text.
+pub(crate) fn text_salt(random_bytes: &[u8]) -> Vec<u8> {
+    let mut number = random_bytes[..SALT_SOURCE_BYTES].to_vec();
+    number[0] &= 3;
+    let mut digits = Vec::new();
+    while number.iter().any(|byte| *byte > 0) {
+        let mut remainder = 0;
+        for byte in &mut number {
+            let dividend = remainder << 8 | u32::from(*byte);
+            *byte = (dividend / 36) as u8;
+            remainder = dividend % 36;
+        }
+        digits.extend(char::from_digit(remainder, 36).map(|digit| digit as u8));
+    }
+    digits.reverse();
+    digits
+}
+
 /// A SCRAM mechanism, with the number that records use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ScramHash {

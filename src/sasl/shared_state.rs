@@ -12,7 +12,7 @@ use super::{ScramCredential, constant_time_eq};
 use crate::ids::Secret;
 use crate::ids::header::RequestFrameHeader;
 use crate::locks::lock;
-use crate::rules::derive_scram_keys::ScramHash;
+use crate::rules::derive_scram_keys::{ScramHash, text_salt};
 
 /// Maximum number of derived credentials: controllers, and delegation tokens in use.
 const CACHED_CREDENTIALS_MAX: usize = 1_000;
@@ -70,25 +70,10 @@ impl SaslSharedState {
         STANDARD_NO_PAD.encode(&bytes[..NONCE_CHARS / 4 * 3])
     }
 
-    /// The salt for an unknown user. It looks like those of Kafka's tools, 130 bits in base 36
-    /// (`ScramFormatter.secureRandomString`, 4.3.1), and is always the same, so that it does not reveal which
-    /// users exist.
+    /// The salt for an unknown user. It looks like those of real users, and is always the same, so that it does
+    /// not reveal which users exist.
     pub(super) fn fake_salt(&self, user: &str) -> Vec<u8> {
-        let mut number = ScramHash::Sha256.hmac(&self.fake_salt_key, user.as_bytes());
-        number.truncate(17);
-        number[0] &= 3;
-        let mut digits = Vec::new();
-        while number.iter().any(|byte| *byte > 0) {
-            let mut remainder = 0;
-            for byte in &mut number {
-                let dividend = remainder << 8 | u32::from(*byte);
-                *byte = (dividend / 36) as u8;
-                remainder = dividend % 36;
-            }
-            digits.extend(char::from_digit(remainder, 36).map(|digit| digit as u8));
-        }
-        digits.reverse();
-        digits
+        text_salt(&ScramHash::Sha256.hmac(&self.fake_salt_key, user.as_bytes()))
     }
 
     /// The credential for this password. Deriving it takes milliseconds, so the last result for each user is
