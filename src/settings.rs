@@ -20,6 +20,7 @@ pub mod listeners;
 mod validate_log_filter;
 pub mod suggestions;
 mod startup_notes;
+mod system_properties;
 pub mod java_regex;
 mod principal_builder;
 pub mod properties;

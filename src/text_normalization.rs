@@ -2,39 +2,72 @@
 //! invisible characters at both ends. Files, environment variables, options and request bodies are all read
 //! with these functions, so that they accept the same input.
 
+use encoding_rs::UTF_8;
+
 /// The byte order mark of UTF-8.
 const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
-/// A text without its byte order mark.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Text<'a> {
-    /// Eight-bit characters. The format defines the encoding of those beyond ASCII.
-    Bytes(&'a [u8]),
-    /// The text was UTF-16.
-    Letters(String),
-}
-
 /// The bytes are not a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it is no plain text; save it as ASCII or UTF-8")]
-pub struct InvalidText;
+pub enum InvalidText {
+    /// They contain a zero, as binary files, UTF-32 and UTF-16 without a byte order mark do.
+    #[error("it is no plain text; save it as ASCII or UTF-8")]
+    Binary,
+    /// They are in another encoding, such as ISO-8859-1.
+    #[error("it is not in UTF-8")]
+    OtherEncoding,
+}
 
-/// Removes the byte order mark and decodes UTF-16. UTF-16 without a mark is recognized by the zero in every
-/// other byte of ASCII text.
-pub fn read(bytes: &[u8]) -> Result<Text<'_>, InvalidText> {
-    let to_unit = match bytes {
-        [0xff, 0xfe, ..] | [1..=255, 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, 1..=255, ..] => u16::from_be_bytes,
-        _ if bytes.contains(&0) => return Err(InvalidText),
-        _ => return Ok(Text::Bytes(bytes.strip_prefix(UTF8_BOM).unwrap_or(bytes))),
-    };
-    let (pairs, remaining_bytes) = bytes.as_chunks::<2>();
-    let units: Vec<u16> = pairs.iter().copied().map(to_unit).collect();
-    let text = String::from_utf16(&units).map_err(|_| InvalidText)?;
-    if !remaining_bytes.is_empty() || text.contains('\0') {
-        return Err(InvalidText);
+/// A decoded text without its byte order mark.
+#[derive(Debug)]
+pub struct DecodedText {
+    /// Invalid bytes are U+FFFD here. They do no harm in a comment; check each value with [`Self::check_part`].
+    pub text: String,
+    /// Whether the bytes began with a byte order mark.
+    pub has_byte_order_mark: bool,
+    has_invalid_bytes: bool,
+    is_utf_16: bool,
+}
+
+impl DecodedText {
+    /// Fails if this part of the text stands for invalid bytes.
+    pub fn check_part(&self, part: &str) -> Result<(), InvalidText> {
+        if self.has_invalid_bytes { check_not_replaced(part) } else { Ok(()) }
     }
-    Ok(Text::Letters(text.trim_start_matches('\u{feff}').to_owned()))
+
+    /// The whole text, if all of it is valid.
+    pub fn into_valid(self) -> Result<String, InvalidText> {
+        self.check_part(&self.text).map(|()| self.text)
+    }
+}
+
+/// Decodes UTF-8, or the UTF-16 that a byte order mark announces.
+pub fn decode(bytes: &[u8]) -> Result<DecodedText, InvalidText> {
+    let (text, encoding, has_invalid_bytes) = UTF_8.decode(bytes);
+    if text.contains('\0') {
+        return Err(InvalidText::Binary);
+    }
+    let is_utf_16 = encoding != UTF_8;
+    let has_byte_order_mark = is_utf_16 || bytes.starts_with(UTF8_BOM);
+    Ok(DecodedText { text: text.into_owned(), has_byte_order_mark, has_invalid_bytes, is_utf_16 })
+}
+
+/// Decodes ISO-8859-1, as Java does for properties, or the UTF-16 that a byte order mark announces.
+pub fn decode_latin_1(bytes: &[u8]) -> Result<String, InvalidText> {
+    let decoded = decode(bytes)?;
+    if decoded.is_utf_16 {
+        return decoded.into_valid();
+    }
+    Ok(encoding_rs::mem::decode_latin1(bytes.strip_prefix(UTF8_BOM).unwrap_or(bytes)).into_owned())
+}
+
+/// Fails if a text has U+FFFD, which has replaced invalid bytes, for example those of an environment variable.
+pub fn check_not_replaced(text: &str) -> Result<(), InvalidText> {
+    if text.contains(char::REPLACEMENT_CHARACTER) {
+        Err(InvalidText::OtherEncoding)
+    } else {
+        Ok(())
+    }
 }
 
 /// The entries of a comma-separated list, trimmed; empty entries are skipped.
@@ -95,34 +128,47 @@ mod tests {
 
     proptest! {
         #[test]
-        fn all_encodings_decode_to_same_text(text in "[ -~][ -~\n\rä€😀]{0,40}") {
+        fn all_encodings_decode_to_same_text(text in "[ -~\n\rä€😀\u{fffd}]{0,40}") {
             let with_bom = format!("\u{feff}{text}");
-            prop_assert_eq!(read(text.as_bytes()), Ok(Text::Bytes(text.as_bytes())));
-            prop_assert_eq!(read(with_bom.as_bytes()), Ok(Text::Bytes(text.as_bytes())));
-            for to_bytes in [u16::to_le_bytes, u16::to_be_bytes] {
-                for saved_text in [&text, &with_bom] {
-                    let saved_bytes = encode_utf_16(saved_text, to_bytes);
-                    prop_assert_eq!(read(&saved_bytes), Ok(Text::Letters(text.clone())));
-                }
-            }
-        }
-
-        #[test]
-        fn decoded_utf16_never_contains_nul(bytes in proptest::collection::vec(any::<u8>(), 0..40)) {
-            if let Ok(Text::Letters(text)) = read(&bytes) {
-                prop_assert!(!text.contains('\0'));
+            for (bytes, has_mark) in [
+                (text.clone().into_bytes(), false),
+                (encode_utf_16(&with_bom, u16::to_le_bytes), true),
+                (encode_utf_16(&with_bom, u16::to_be_bytes), true),
+                (with_bom.into_bytes(), true),
+            ] {
+                let decoded = decode(&bytes).unwrap();
+                prop_assert_eq!(decoded.has_byte_order_mark, has_mark);
+                prop_assert_eq!(decoded.into_valid(), Ok(text.clone()));
             }
         }
     }
 
     #[test]
     fn binary_input_is_rejected() {
-        for bytes in [&b"a\0b"[..], b"ab\0", b"\0\0a\0", b"\xff\xfe\0\0a\0\0\0", b"\xff\xfe\0\xd8"]
-        {
-            assert_eq!(read(bytes), Err(InvalidText), "{bytes:?}");
+        for bytes in [&b"a\0b\0"[..], b"\0a\0b", b"ab\0", b"\xff\xfe\0\0a\0\0\0"] {
+            assert_eq!(decode(bytes).unwrap_err(), InvalidText::Binary, "{bytes:?}");
+            assert_eq!(decode_latin_1(bytes), Err(InvalidText::Binary), "{bytes:?}");
         }
-        assert_eq!(read(b""), Ok(Text::Bytes(b"")));
-        assert_eq!(read(b"\xff\xfe"), Ok(Text::Letters(String::new())));
+    }
+
+    #[test]
+    fn invalid_bytes_fail_only_the_parts_that_have_them() {
+        let decoded = decode(b"# f\xfcr\nkey").unwrap();
+        let results: Vec<_> = decoded.text.lines().map(|line| decoded.check_part(line)).collect();
+        assert_eq!(results, [Err(InvalidText::OtherEncoding), Ok(())]);
+        assert_eq!(decoded.into_valid(), Err(InvalidText::OtherEncoding));
+    }
+
+    #[test]
+    fn latin_1_gives_way_only_to_utf_16() {
+        for (bytes, expected) in [
+            (&b"\xfc\x80"[..], Ok("ü\u{80}")),
+            (b"\xef\xbb\xbf\xc3\xbc", Ok("Ã¼")),
+            (b"\xff\xfe\xac\x20", Ok("€")),
+            (b"\xff\xfe\0\xd8", Err(InvalidText::OtherEncoding)),
+        ] {
+            assert_eq!(decode_latin_1(bytes), expected.map(str::to_owned), "{bytes:?}");
+        }
     }
 
     #[test]

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::connections::{BODY_BYTES_MAX, BODY_TIMEOUT};
 use super::response::HttpError;
-use crate::text_normalization::{self, Text};
+use crate::text_normalization::{self, DecodedText};
 
 /// The slowest transfer of a request body that counts as progress.
 const BODY_BYTES_PER_SECOND_MIN: usize = 4 * 1024;
@@ -112,15 +112,9 @@ async fn read_body_within(
 
 /// Parses a body in UTF-8 or UTF-16, because editors and shells write either.
 fn parse_json(body: &[u8]) -> Result<Value, String> {
-    let parse_result = match text_normalization::read(body) {
-        Ok(Text::Letters(text)) => serde_json::from_str(&text),
-        Ok(Text::Bytes(bytes)) if std::str::from_utf8(bytes).is_err() => {
-            return Err("it is not in UTF-8".to_owned());
-        }
-        Ok(Text::Bytes(bytes)) => serde_json::from_slice(bytes),
-        Err(error) => return Err(error.to_string()),
-    };
-    parse_result.map_err(|error| error.to_string())
+    let text = text_normalization::decode(body).and_then(DecodedText::into_valid);
+    serde_json::from_str(&text.map_err(|error| error.to_string())?)
+        .map_err(|error| error.to_string())
 }
 
 /// The fields of a JSON object, with lenient conversions.

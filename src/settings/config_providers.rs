@@ -3,15 +3,15 @@
 
 pub mod kubernetes;
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 
 use super::java_regex::JavaRegex;
 use super::{Settings, listeners, properties, supported_keys};
 use crate::files::read_bounded;
 use crate::ids::SECURITY_PROTOCOLS;
-use crate::text_normalization::{self, Text};
+use crate::text_normalization::{self, DecodedText, InvalidText, check_not_replaced};
 use kubernetes::{KubernetesProvider, ObjectReader, ObjectReference};
 
 const PLAINTEXT: &str = SECURITY_PROTOCOLS[0];
@@ -26,12 +26,12 @@ type ObjectCache = RefCell<BTreeMap<ObjectReference, Result<BTreeMap<String, Str
 
 /// Replaces the variables. One that cannot be looked up stays unchanged, as in Kafka, unless YAKt reads the
 /// key: then it is an error, a sentence that names key, variable and reason. Kubernetes is asked only for keys
-/// that YAKt reads.
+/// that YAKt reads. Returns notes on values that Kafka would read differently.
 pub fn resolve(
     properties: &mut UnresolvedKeys,
     environment: &BTreeMap<String, String>,
     objects: ObjectReader<'_>,
-) -> Result<(), String> {
+) -> Result<Vec<String>, String> {
     let names = properties
         .get("config.providers")
         .map(String::as_str)
@@ -43,44 +43,54 @@ pub fn resolve(
         .map(|name| (name.to_owned(), ConfigProvider::from_properties(name, properties)))
         .collect();
     if providers.is_empty() {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let cache = ObjectCache::default();
     let read_cached_object = |object: &ObjectReference| {
         cache.borrow_mut().entry(object.clone()).or_insert_with(|| objects(object)).clone()
     };
     let mut failures = Vec::new();
+    let mut keys_with_mark = BTreeSet::new();
     let mut replace = |properties: &mut UnresolvedKeys, key: String| {
         let (resolved_value, failure) = substitute_variables(&properties[&key], |variable| {
             let provider = providers.get(variable.provider)?;
-            Some(provider.lookup_value(variable, environment, &read_cached_object))
+            let lookup_result = provider.lookup_value(variable, environment, &read_cached_object);
+            Some(lookup_result.map(|ProvidedValue { text, marked_file }| {
+                keys_with_mark.extend(marked_file.map(|file| (key.clone(), file)));
+                text
+            }))
         });
         failures.extend(failure.map(|reason| (key.clone(), reason)));
         properties.insert(key, resolved_value);
     };
     let needs_kubernetes = |value: &str| {
-        let uses_kubernetes = Cell::new(false);
+        let mut uses_kubernetes = false;
         substitute_variables(value, |variable| {
             let provider = providers.get(variable.provider);
-            uses_kubernetes.set(
-                uses_kubernetes.get() || matches!(provider, Some(ConfigProvider::Kubernetes(_))),
-            );
+            uses_kubernetes |= matches!(provider, Some(ConfigProvider::Kubernetes(_)));
             None
         });
-        uses_kubernetes.get()
+        uses_kubernetes
     };
     let (kubernetes_keys, local_keys): (Vec<String>, Vec<String>) =
         properties.keys().cloned().partition(|key| needs_kubernetes(&properties[key]));
     local_keys.into_iter().for_each(|key| replace(properties, key));
     let is_used = used_key_filter(properties);
     kubernetes_keys.into_iter().filter(|key| is_used(key)).for_each(|key| replace(properties, key));
-    match failures.into_iter().find(|(key, _)| is_used(key)) {
-        None => Ok(()),
-        Some((key, reason)) => Err(format!(
+    if let Some((key, reason)) = failures.into_iter().find(|(key, _)| is_used(key)) {
+        return Err(format!(
             "{key}: {reason}; write the value itself, or set {}",
             supported_keys::environment_name(&key)
-        )),
+        ));
     }
+    let note = |(key, file): (String, PathBuf)| {
+        format!(
+            "{key}: {} begins with a byte order mark, which YAKt removes and Kafka does not, so brokers get \
+             another value from it. Save the file as UTF-8 without the mark",
+            file.display()
+        )
+    };
+    Ok(keys_with_mark.into_iter().filter(|(key, _)| is_used(key)).map(note).collect())
 }
 
 /// Returns which keys YAKt reads with this configuration. Keys for authentication matter only if a listener
@@ -132,7 +142,7 @@ impl<'a> Variable<'a> {
 /// searched for variables again. The second result is the first error.
 fn substitute_variables(
     value: &str,
-    lookup: impl Fn(Variable<'_>) -> Option<Result<String, String>>,
+    mut lookup: impl FnMut(Variable<'_>) -> Option<Result<String, String>>,
 ) -> (String, Option<String>) {
     let mut resolved_value = String::new();
     let mut remaining_text = value;
@@ -171,6 +181,19 @@ enum ConfigProvider {
     Kubernetes(KubernetesProvider),
     /// The provider cannot be used, for this reason.
     Invalid(String),
+}
+
+/// The value of a variable.
+struct ProvidedValue {
+    text: String,
+    /// Its file, if that has a byte order mark, which Java reads as a part of the value or of its key.
+    marked_file: Option<PathBuf>,
+}
+
+impl From<String> for ProvidedValue {
+    fn from(text: String) -> Self {
+        Self { text, marked_file: None }
+    }
 }
 
 /// `allowed.paths`: only files below these paths are read. Without the key, all files are allowed.
@@ -216,29 +239,36 @@ impl ConfigProvider {
         variable: Variable<'_>,
         environment: &BTreeMap<String, String>,
         objects: ObjectReader<'_>,
-    ) -> Result<String, String> {
+    ) -> Result<ProvidedValue, String> {
         let Variable { path, key, .. } = variable;
         match self {
             Self::Invalid(reason) => Err(reason.clone()),
             Self::Kubernetes(provider) => {
-                provider.matching_values(&objects(&provider.object_reference(path)?)?, key)
+                let entries = objects(&provider.object_reference(path)?)?;
+                provider.matching_values(&entries, key).map(ProvidedValue::from)
             }
             Self::Environment(pattern) => {
                 if pattern.as_ref().is_some_and(|pattern| !pattern.whole.is_match(key)) {
                     return Err(format!("allowlist.pattern excludes {key}"));
                 }
                 let value = environment.get(key).filter(|_| path.is_empty());
-                value
-                    .cloned()
-                    .ok_or_else(|| "there is no such variable in the environment".to_owned())
+                let value = value.ok_or("there is no such variable in the environment")?;
+                check_not_replaced(value).map_err(|error| error.to_string())?;
+                Ok(value.clone().into())
             }
             Self::File(allowed_paths) => {
-                let text = allowed_paths.read_file(Path::new(path))?;
-                let lines =
-                    properties::lines(&text).map_err(|error| format!("{path}: {error:#}"))?;
-                let mut entries = lines.into_iter().filter_map(|line| line.entry);
-                let value = entries.rfind(|(name, _)| name == key);
-                value.map(|(_, value)| value).ok_or_else(|| format!("{path} has no key {key}"))
+                let file = Path::new(path);
+                let content = allowed_paths.read_file(file)?;
+                let lines = properties::lines(&content.text)
+                    .map_err(|error| format!("{path}: {error:#}"))?;
+                let entries = lines.into_iter().enumerate();
+                let mut entries = entries.filter_map(|(index, line)| Some((index, line.entry?)));
+                let (index, (_, text)) = entries
+                    .rfind(|(_, (name, _))| name == key)
+                    .ok_or_else(|| format!("{path} has no key {key}"))?;
+                content.check_part(&text).map_err(|error| text_error(file, error))?;
+                let is_after_mark = content.has_byte_order_mark && index == 0;
+                Ok(ProvidedValue { text, marked_file: is_after_mark.then(|| file.to_owned()) })
             }
             Self::Directory(allowed_paths) => {
                 if key.is_empty()
@@ -247,14 +277,18 @@ impl ConfigProvider {
                 {
                     return Err("its last part must be the name of a file".to_owned());
                 }
-                allowed_paths.read_file(&Path::new(path).join(key))
+                let file = Path::new(path).join(key);
+                let content = allowed_paths.read_file(&file)?;
+                let has_mark = content.has_byte_order_mark;
+                let text = content.into_valid().map_err(|error| text_error(&file, error))?;
+                Ok(ProvidedValue { text, marked_file: has_mark.then_some(file) })
             }
         }
     }
 }
 
 impl AllowedPaths {
-    fn read_file(&self, path: &Path) -> Result<String, String> {
+    fn read_file(&self, path: &Path) -> Result<DecodedText, String> {
         let normalized_path = normalize_path(path);
         if self.0.as_ref().is_some_and(|allowed_paths| {
             !allowed_paths.iter().any(|prefix| normalized_path.starts_with(prefix))
@@ -263,12 +297,12 @@ impl AllowedPaths {
         }
         let bytes = read_bounded(path, FILE_BYTES_MAX)
             .map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
-        match text_normalization::read(&bytes) {
-            Ok(Text::Letters(text)) => Ok(text),
-            Ok(Text::Bytes(bytes)) => Ok(String::from_utf8_lossy(bytes).into_owned()),
-            Err(error) => Err(format!("{}: {error}", path.display())),
-        }
+        text_normalization::decode(&bytes).map_err(|error| text_error(path, error))
     }
+}
+
+fn text_error(path: &Path, error: InvalidText) -> String {
+    format!("{}: {error}", path.display())
 }
 
 /// Removes `.` and `..` without accessing the disk.
@@ -294,12 +328,28 @@ mod tests {
 
     /// The result of `value` in this key, with providers for a directory that the texts call DIR.
     fn resolve_value(key: &str, value: &str, extra_lines: &str) -> Result<String, String> {
+        resolve_with_notes(key, value, extra_lines).map(|(value, _)| value)
+    }
+
+    fn resolve_with_notes(
+        key: &str,
+        value: &str,
+        extra_lines: &str,
+    ) -> Result<(String, Vec<String>), String> {
         let directory = tempfile::tempdir().unwrap();
         let dir_path = directory.path().display().to_string();
         fs::create_dir(directory.path().join("secrets")).unwrap();
         fs::write(directory.path().join("secrets/a.properties"), "pw = s\\u00e4fe: x\nü=1\n")
             .unwrap();
         fs::write(directory.path().join("secrets/tls.key"), "one\ntwo\n").unwrap();
+        for (name, bytes) in [
+            ("latin-1", &b"# f\xfcr\npw=gr\xfcn\nascii=green"[..]),
+            ("replacement", "pw=\u{fffd}".as_bytes()),
+            ("marked", "\u{feff}pw=grün\r\nsecond=2".as_bytes()),
+            ("utf-16", b"\xff\xfep\0w\0=\0\xfc\0"),
+        ] {
+            fs::write(directory.path().join(name), bytes).unwrap();
+        }
         let text = format!(
             "config.providers=file, dir,env,vault,none,secrets
             config.providers.secrets.class=io.strimzi.kafka.KubernetesSecretConfigProvider
@@ -314,14 +364,17 @@ mod tests {
         let entries = text.lines().filter_map(|line| line.trim().split_once('='));
         let mut properties: UnresolvedKeys =
             entries.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let environment = [("PASSWORD".to_owned(), "${env:PASSWORD}!".to_owned())].into();
+        let environment = [("PASSWORD", "${env:PASSWORD}!"), ("LATIN_1", "gr\u{fffd}n")];
+        let environment = environment.map(|(name, value)| (name.into(), value.into())).into();
         let result = resolve(&mut properties, &environment, &|object| match object.name.as_str() {
-            "tls" => Ok([("a.key".to_owned(), "${env:PASSWORD}".to_owned())].into()),
+            "tls" => Ok([("a.key", "${env:PASSWORD}"), ("b.p12", "0\u{fffd}")]
+                .map(|(name, value)| (name.into(), value.into()))
+                .into()),
             _ => Err(format!("{object} does not exist")),
         });
-        result
-            .map(|()| properties[key].replace(&dir_path, "DIR"))
-            .map_err(|reason| reason.replace(&dir_path, "DIR"))
+        let shorten = |text: &String| text.replace(&dir_path, "DIR");
+        let notes = result.map_err(|reason| shorten(&reason))?;
+        Ok((shorten(&properties[key]), notes.iter().map(shorten).collect()))
     }
 
     #[test]
@@ -332,6 +385,8 @@ mod tests {
             ("${dir:DIR/secrets:tls.key}", "one\ntwo\n"),
             ("${env::PASSWORD}", "${env:PASSWORD}!"),
             ("${secrets:kafka/tls:a.*}${env:PASSWORD}", "${env:PASSWORD}${env:PASSWORD}!"),
+            ("${file:DIR/latin-1:ascii}", "green"),
+            ("${file:DIR/replacement:pw}", "\u{fffd}"),
             // Not variables of a provider, so they stay text.
             ("${x:y} ${HOME} ${", "${x:y} ${HOME} ${"),
         ] {
@@ -356,6 +411,10 @@ mod tests {
             ("${file:DIR/b:x}", "", "DIR/b cannot be read: No such file"),
             ("${dir:DIR/secrets:../a}", "", "its last part must be the name of a file"),
             ("${dir:DIR/secrets:..}", "", "its last part must be the name of a file"),
+            ("${file:DIR/latin-1:pw}", "", "DIR/latin-1: it is not in UTF-8"),
+            ("${dir:DIR:latin-1}", "", "DIR/latin-1: it is not in UTF-8"),
+            ("${env:LATIN_1}", "", "it is not in UTF-8"),
+            ("${secrets:kafka/tls:*}", "", "b.p12: it is not in UTF-8"),
             ("${env:NOBODY}", "", "there is no such variable in the environment"),
             ("${secrets:kafka/other:a.key}", "", "Secret kafka/other does not exist"),
             ("${secrets:Kafka:a.key}", "", "Kafka is not the name of a Secret, or NAMESPACE/NAME"),
@@ -397,6 +456,27 @@ mod tests {
     }
 
     #[test]
+    fn byte_order_mark_is_removed_with_a_note_if_kafka_reads_another_value() {
+        for (variable, expected, noted_file) in [
+            ("${dir:DIR:marked}", "pw=grün\r\nsecond=2", Some("marked")),
+            ("${dir:DIR:utf-16}", "pw=ü", Some("utf-16")),
+            ("${file:DIR/marked:pw}", "grün", Some("marked")),
+            ("${file:DIR/marked:second}", "2", None),
+            ("${dir:DIR/secrets:tls.key}", "one\ntwo\n", None),
+        ] {
+            let (value, notes) = resolve_with_notes("log.dirs", variable, "").expect(variable);
+            assert_eq!(value, expected);
+            let subjects = notes.iter().filter_map(|note| note.split_once(" begins with a byte"));
+            assert_eq!(
+                subjects.map(|(subject, _)| subject.to_owned()).collect::<Vec<_>>(),
+                Vec::from_iter(noted_file.map(|name| format!("log.dirs: DIR/{name}")))
+            );
+            let (_, notes) = resolve_with_notes("ssl.key.password", variable, "").expect(variable);
+            assert!(notes.is_empty(), "YAKt does not read the key: {notes:?}");
+        }
+    }
+
+    #[test]
     fn client_file_gets_values_from_secrets() {
         let mut properties: UnresolvedKeys = [
             ("config.providers", "secrets"),
@@ -407,7 +487,7 @@ mod tests {
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .into();
         let secret = |_: &ObjectReference| Ok([("ca.crt".to_owned(), "PEM".to_owned())].into());
-        assert_eq!(resolve(&mut properties, &BTreeMap::new(), &secret), Ok(()));
+        assert_eq!(resolve(&mut properties, &BTreeMap::new(), &secret), Ok(Vec::new()));
         assert_eq!(properties["ssl.truststore.certificates"], "PEM");
     }
 }

@@ -84,6 +84,18 @@ impl JaasEntry {
         format!("{} required{};", self.module, options.collect::<String>())
     }
 
+    /// This entry with the results of `convert` as its values. The error names the option.
+    pub(super) fn map_values(
+        &self,
+        convert: impl Fn(&str, &str) -> Result<String, String>,
+    ) -> Result<Self, String> {
+        let options = self.options().map(|(option, value)| match convert(option, value) {
+            Ok(value) => Ok((option.to_owned(), value)),
+            Err(reason) => Err(format!("option {option}: {reason}")),
+        });
+        Ok(Self { module: self.module.clone(), options: options.collect::<Result<_, _>>()? })
+    }
+
     /// The value of this option.
     pub fn get(&self, option: &str) -> Option<&str> {
         self.options.get(option).map(String::as_str)
@@ -188,7 +200,7 @@ impl<'a> JaasTokenizer<'a> {
         let is_block_comment = self.chars.next_if_eq(&'*').is_some();
         for ch in self.chars.by_ref() {
             if is_block_comment && previous_char == '*' && ch == '/'
-                || !is_block_comment && ch == '\n'
+                || !is_block_comment && matches!(ch, '\n' | '\r')
             {
                 return;
             }
@@ -282,6 +294,9 @@ mod tests {
             ("a=\"x;/*y*/ // z\";", "a=x;/*y*/ // z"),
             ("/* user=u */ a=b // c\n ;", "a=b"),
             ("a=b / c\n;", "a=b"),
+            ("// c\r a=b / c\r;", "a=b"),
+            // Only a JAAS file has system properties.
+            ("a=\"${user.dir}${/}\";", "a=${user.dir}${/}"),
             (";", ""),
             ("a='';", "a="),
         ] {

@@ -3,42 +3,56 @@
 
 use std::collections::BTreeMap;
 
-use super::jaas::{self, JaasEntry};
+use super::jaas;
 use super::listeners::{parse_names, parse_protocols, protocol_of};
 use super::per_listener_keys::PerListenerKeys;
 use super::sasl::{self, JAAS, Mechanism};
-use crate::files::read_small_text;
-use crate::text_normalization::list;
+use super::system_properties::SystemProperties;
+use crate::files::read_small_file;
+use crate::text_normalization::{self, DecodedText, list};
 
-const OPTION: &str = "-Djava.security.auth.login.config=";
+const PATH_PROPERTY: &str = "java.security.auth.login.config";
 
 type Properties = BTreeMap<String, String>;
 
 /// Adds the logins of that file to the keys, each as the `sasl.jaas.config` that it replaces. Existing keys
 /// take precedence. The error contains no password.
 pub fn resolve(properties: &mut Properties, environment: &Properties) -> Result<(), String> {
-    let options = environment.get("KAFKA_OPTS").map(String::as_str).unwrap_or_default();
-    // Java uses the last one. A second `=` means "only this file".
-    let path =
-        options.split_whitespace().filter_map(|option| option.strip_prefix(OPTION)).next_back();
-    let Some(path) = path.map(|path| path.trim_start_matches('=')) else { return Ok(()) };
+    let system_properties = SystemProperties::from_environment(environment);
+    let Some(location) = system_properties.get(PATH_PROPERTY) else { return Ok(()) };
     let needed_logins = missing_logins(properties);
     if needed_logins.is_empty() {
         return Ok(());
     }
-    let path = path.strip_prefix("file:").unwrap_or(path);
-    let file_error = |reason: String| format!("KAFKA_OPTS has {OPTION}{path}: {reason}");
-    let text = read_small_text(path);
-    let text = text.map_err(|error| file_error(format!("the file cannot be read: {error}")))?;
-    let sections = jaas::sections(&text).map_err(file_error)?;
+    let file_error =
+        |reason: String| format!("KAFKA_OPTS has -D{PATH_PROPERTY}={location}: {reason}");
+    let content = read_file(location, &system_properties).map_err(file_error)?;
+    let sections = jaas::sections(&content.text).map_err(file_error)?;
     for MissingLogin { config_key: key, sections: names, mechanism } in needed_logins {
-        let Some(entries) = names.iter().find_map(|name| sections.get(name)) else {
+        let Some((section, entries)) = names.iter().find_map(|name| sections.get_key_value(name))
+        else {
             return Err(file_error(format!("the file must have a section {}", names.join(" or "))));
         };
         let entry = entries.iter().find(|entry| entry.module == mechanism.login_module());
-        properties.extend(entry.map(JaasEntry::text).map(|text| (key, text)));
+        let Some(entry) = entry else { continue };
+        // Java expands all entries. Those for other programs can name properties that only a JVM has.
+        let entry = entry.map_values(|option, value| {
+            let check_result = content.check_part(option).and_then(|()| content.check_part(value));
+            check_result.map_err(|error| error.to_string())?;
+            system_properties.expand(value)
+        });
+        let entry = entry.map_err(|reason| file_error(format!("section {section}: {reason}")))?;
+        properties.insert(key, entry.text());
     }
     Ok(())
+}
+
+fn read_file(location: &str, system_properties: &SystemProperties) -> Result<DecodedText, String> {
+    // A second `=` means "only this file".
+    let location = system_properties.expand(location.trim_start_matches('='))?;
+    let bytes = read_small_file(location.strip_prefix("file:").unwrap_or(&location));
+    let bytes = bytes.map_err(|error| format!("the file cannot be read: {error}"))?;
+    text_normalization::decode(&bytes).map_err(|error| error.to_string())
 }
 
 /// A login that no key has.
@@ -99,6 +113,7 @@ fn missing_logins(properties: &Properties) -> Vec<MissingLogin> {
 
 #[cfg(test)]
 mod tests {
+    use super::jaas::JaasEntry;
     use super::*;
 
     const FILE: &str = "\
@@ -110,11 +125,18 @@ mod tests {
         KafkaClient { org.apache.kafka.common.security.plain.PlainLoginModule required username=c password=client; };";
 
     /// The passwords that result from these lines and the file, by key.
-    fn resolve_passwords(lines: &[&str], file: &str) -> Result<Vec<(String, String)>, String> {
+    fn resolve_passwords(
+        lines: &[&str],
+        file: impl AsRef<[u8]>,
+    ) -> Result<Vec<(String, String)>, String> {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("jaas.conf");
         std::fs::write(&path, file).expect("written");
-        let options = format!("-Xmx1g {OPTION}/not/this {OPTION}{} -Da=b", path.display());
+        let options = format!(
+            "-Xmx1g -D{PATH_PROPERTY}=/not/this -D{PATH_PROPERTY}=${{dir}}${{/}}jaas.conf -Ddir={} \
+             -Dpassword=a\"\\n;ü",
+            directory.path().display()
+        );
         let environment = [("KAFKA_OPTS".to_owned(), options)].into();
         let lines = lines.iter().filter_map(|line| line.split_once('='));
         let mut properties: Properties =
@@ -165,6 +187,51 @@ mod tests {
         ] {
             let error = resolve_passwords(&[SASL, PLAIN], file).expect_err(expected);
             assert!(error.contains(expected) && !error.contains("secret"), "{error}");
+        }
+    }
+
+    const CLIENT_SECTION: &str = "// für Broker\nKafkaClient {\n\
+        org.apache.kafka.common.security.plain.PlainLoginModule required OPTIONS;\n};\n";
+
+    fn client_password(file: impl AsRef<[u8]>) -> Result<String, String> {
+        let client = ["security.protocol=SASL_SSL", "sasl.mechanism=PLAIN"];
+        resolve_passwords(&client, file).map(|mut passwords| passwords.remove(0).1)
+    }
+
+    #[test]
+    fn system_properties_are_expanded_in_the_values_of_used_entries() {
+        let password = |options: &str| {
+            let unused_section = "Client { a.Kerberos required keyTab=\"${java.home}\"; };";
+            client_password(CLIENT_SECTION.replace("OPTIONS", options) + unused_section)
+        };
+        assert_eq!(password(r#"password="${password}""#).as_deref(), Ok(r#"a"\n;ü"#));
+        assert_eq!(password(r#""user_${x}"=a password=pa$$ /* ${x} */"#).as_deref(), Ok("pa$$"));
+        let error = password(r#"password=a user_b="${secret}""#).expect_err("it is not set");
+        let expected = "section KafkaClient: option user_b: a system property ${NAME} in it is not";
+        assert!(error.contains(expected) && !error.contains("secret"), "{error}");
+    }
+
+    #[test]
+    fn file_is_read_as_editors_save_it() {
+        let latin_1 = |text: &str| text.chars().map(|ch| ch as u8).collect::<Vec<_>>();
+        let text = CLIENT_SECTION.replace("OPTIONS", "password=\"grün\"");
+        let with_mark = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+        for bytes in [
+            text.replace('\n', "\r").into_bytes(),
+            [latin_1("/* ü */ // ü\n"), text.clone().into_bytes()].concat(),
+            with_mark.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            with_mark.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            with_mark.into_bytes(),
+        ] {
+            assert_eq!(client_password(&bytes).as_deref(), Ok("grün"), "{}", bytes.escape_ascii());
+        }
+        for (bytes, expected) in [
+            (latin_1(&text), "section KafkaClient: option password: it is not in UTF-8"),
+            (latin_1(&CLIENT_SECTION.replace("OPTIONS", "user_ü=a")), "it is not in UTF-8"),
+            (text.encode_utf16().flat_map(u16::to_le_bytes).collect(), "save it as ASCII or UTF-8"),
+        ] {
+            let error = client_password(bytes).expect_err(expected);
+            assert!(error.ends_with(expected), "{error}");
         }
     }
 }

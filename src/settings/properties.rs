@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 
 use anyhow::Context;
 
-use crate::text_normalization::{self, Text};
+use crate::text_normalization::decode_latin_1;
 
 /// Java's white space within a line.
 const BLANKS: [char; 3] = [' ', '\t', '\x0c'];
@@ -27,10 +27,7 @@ pub fn parse_properties(bytes: &[u8]) -> anyhow::Result<BTreeMap<String, String>
 
 /// The text of a file. Java decodes each byte as one character (ISO-8859-1), even in UTF-8 files.
 pub fn letters(bytes: &[u8]) -> anyhow::Result<String> {
-    Ok(match text_normalization::read(bytes)? {
-        Text::Bytes(bytes) => bytes.iter().copied().map(char::from).collect(),
-        Text::Letters(text) => text,
-    })
+    Ok(decode_latin_1(bytes)?)
 }
 
 /// Encodes this text as Java reads it.

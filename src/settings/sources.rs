@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 
 use super::config_providers::kubernetes::ObjectReader;
 use super::formation_checks::CONTROLLER_KEYS;
+use super::sasl::JAAS;
 use super::suggestions::{KafkaKeys, OPEN_ENDED, closest_name};
 use super::{
     Settings, config_providers, formation_checks, image_variables, jaas_file, parse_properties,
@@ -60,7 +61,11 @@ impl Settings {
         let mut properties = file_properties.clone();
         let environment: BTreeMap<String, String> = environment.into_iter().collect();
         let misspellings = misspelled_variables(&environment, kafka_keys);
-        properties.extend(properties_from_environment(environment.clone(), kafka_keys));
+        let variables = properties_from_environment(environment.clone(), kafka_keys);
+        if needs_security {
+            check_encoding_of_logins(&variables)?;
+        }
+        properties.extend(variables);
         let base_properties = properties.clone();
         for text in overrides {
             let (key, value) = text
@@ -68,7 +73,7 @@ impl Settings {
                 .with_context(|| format!("--override {text}: it must be key=value"))?;
             properties.insert(text_normalization::trim(key).to_owned(), value.to_owned());
         }
-        config_providers::resolve(&mut properties, &environment, objects)
+        let provider_notes = config_providers::resolve(&mut properties, &environment, objects)
             .map_err(anyhow::Error::msg)?;
         let jaas_result = jaas_file::resolve(&mut properties, &environment);
         jaas_result.or_else(|reason| {
@@ -103,6 +108,7 @@ impl Settings {
         settings.formation_errors.extend(missing_keys);
         settings.formation_errors.extend(formation_checks::implausible_values(&settings));
         settings.add_startup_notes(kafka_keys);
+        settings.notes.extend(provider_notes);
         settings.notes.extend(misspellings);
         settings.notes.extend(unsupported);
         Ok(settings)
@@ -151,6 +157,14 @@ pub(crate) fn read_unresolved(
 fn read_file(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     let text = read_small_file(path).with_context(|| format!("cannot read {}", path.display()))?;
     parse_properties(&text).with_context(|| format!("cannot read {}", path.display()))
+}
+
+/// Refuses a login from an environment variable that is not in UTF-8, because a changed password would be valid.
+fn check_encoding_of_logins(variables: &BTreeMap<String, String>) -> anyhow::Result<()> {
+    variables.iter().filter(|(key, _)| key.ends_with(JAAS)).try_for_each(|(key, value)| {
+        text_normalization::check_not_replaced(value)
+            .with_context(|| format!("{key} in the environment"))
+    })
 }
 
 /// Refuses the configuration of a broker, or of a combined broker and controller, and explains the

@@ -10,7 +10,7 @@ use super::{jks, pem, pkcs12};
 use crate::files::read_small_file;
 use crate::ids::Secret;
 use crate::settings::tls::{StoreKeys, StoreLocation};
-use crate::text_normalization::{self, Text};
+use crate::text_normalization;
 
 /// The first byte of a DER structure; no text begins with it.
 const DER: u8 = 0x30;
@@ -105,9 +105,9 @@ fn parse_contents(bytes: &[u8], store: &StoreKeys) -> Result<StoreContents, Stri
             .map(contents_from_pkcs12)
             .map_err(explain);
     }
-    match text_normalization::read(bytes) {
-        Ok(Text::Letters(text)) => contents_from_pem(&text),
-        Ok(Text::Bytes(bytes)) => contents_from_pem(&String::from_utf8_lossy(bytes)),
+    match text_normalization::decode(bytes) {
+        // Invalid bytes do no harm around the blocks, and are not Base64 within them.
+        Ok(decoded) => contents_from_pem(&decoded.text),
         Err(_) => Err("it is neither PEM nor PKCS12 nor JKS; convert it with keytool \
          -importkeystore -deststoretype PKCS12"
             .to_owned()),

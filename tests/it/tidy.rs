@@ -106,6 +106,7 @@ const RESERVED: &[(&str, &[&str])] = &[
             "admin",
         ],
     ),
+    ("encoding_rs", &["text_normalization"]),
     ("x509_parser", &["tls"]),
     ("p12_keystore", &["tls"]),
 ];

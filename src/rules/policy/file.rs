@@ -6,7 +6,7 @@ use super::values::normalize_durations;
 use super::{PolicyEntries, rule};
 use crate::rules::configs::alter::TEXT_BYTES_MAX;
 use crate::settings::properties;
-use crate::text_normalization::{self, Text, trim};
+use crate::text_normalization::{self, check_not_replaced, trim};
 
 /// Most bytes and most entries of a file. The active controller compiles all rules in one step.
 pub const FILE_BYTES_MAX: usize = 256 << 10;
@@ -15,16 +15,10 @@ const ENTRIES_MAX: usize = 2_000;
 const ERRORS_MAX: usize = 5;
 const QUOTED_MAX: usize = 100;
 
-/// The text of a file in UTF-8 or UTF-16, with or without a byte order mark; otherwise in ISO-8859-1.
+/// The text of a file. [`parse`] refuses invalid bytes outside of comments.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
     check_file_size(bytes.len())?;
-    Ok(match text_normalization::read(bytes).map_err(|error| error.to_string())? {
-        Text::Letters(text) => text,
-        Text::Bytes(bytes) => match std::str::from_utf8(bytes) {
-            Ok(text) => text.to_owned(),
-            Err(_) => bytes.iter().copied().map(char::from).collect(),
-        },
-    })
+    Ok(text_normalization::decode(bytes).map_err(|error| error.to_string())?.text)
 }
 
 /// The entries of a valid file. The error has one line for each mistake, which begins with the number of its line.
@@ -43,6 +37,9 @@ pub fn parse(text: &str) -> Result<PolicyEntries, String> {
         // A line of invisible characters, or a comment behind one.
         if (key.is_empty() && value.is_empty()) || key.starts_with('#') {
             continue;
+        }
+        if let Err(error) = check_not_replaced(line.text) {
+            errors.push((line_number, quote_entry(key, value), error.to_string()));
         }
         if let Some(earlier_line) = line_numbers.get(key) {
             errors.push((

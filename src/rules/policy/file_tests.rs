@@ -102,7 +102,7 @@ fn every_encoding_and_line_end_gives_the_same_rules() {
         text.replace(' ', "\u{a0}").replace("\u{a0}=", "=").into_bytes(),
         format!("\u{feff}{text}\n\u{feff}# appended\n").into_bytes(),
         utf16(&format!("\u{feff}{}", text.replace('\n', "\r\n"))),
-        text.chars().map(|c| c as u8).collect(),
+        [b"# Gr\xf6\xdfe\n", text.as_bytes()].concat(),
     ] {
         assert_eq!(
             format_entries(&parse(&decode(&bytes).unwrap()).unwrap()),
@@ -110,6 +110,12 @@ fn every_encoding_and_line_end_gives_the_same_rules() {
             "{bytes:?}"
         );
     }
+}
+
+#[test]
+fn entry_in_another_encoding_is_refused() {
+    let error = parse(&decode(b"# f\xfcr\na.name=gr\xfcn").unwrap()).unwrap_err();
+    assert!(error.starts_with("line 2: ") && error.ends_with("it is not in UTF-8"), "{error}");
 }
 
 #[test]

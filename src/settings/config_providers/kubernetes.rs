@@ -9,6 +9,8 @@ use std::fmt;
 
 use globset::GlobBuilder;
 
+use crate::text_normalization::check_not_replaced;
+
 const PACKAGE: &str = "io.strimzi.kafka.";
 
 /// Reads the entries of an object from the Kubernetes API. An error is a clause for a sentence.
@@ -96,11 +98,12 @@ impl KubernetesProvider {
     ) -> Result<String, String> {
         let pattern = GlobBuilder::new(key).literal_separator(true).backslash_escape(true).build();
         let pattern = pattern.map_err(|error| error.to_string())?.compile_matcher();
-        let values: Vec<&str> = entries
-            .iter()
-            .filter(|(name, _)| pattern.is_match(name))
-            .map(|(_, value)| value.as_str())
-            .collect();
+        let mut values = Vec::new();
+        // Other entries may be binary, such as key stores.
+        for (name, value) in entries.iter().filter(|(name, _)| pattern.is_match(name)) {
+            check_not_replaced(value).map_err(|error| format!("{name}: {error}"))?;
+            values.push(value.as_str());
+        }
         Ok(values.join(&self.separator))
     }
 }

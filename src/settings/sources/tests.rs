@@ -192,6 +192,17 @@ fn bom_and_utf_16_files_are_decoded() {
 }
 
 #[test]
+fn login_in_a_variable_must_be_utf_8() {
+    let login = "a.B required user_a=\"gr\u{fffd}n\";";
+    let environment = [("KAFKA_LISTENER_NAME_CONTROLLER_PLAIN_SASL_JAAS_CONFIG", login)];
+    let result = load_settings(Some(CONTROLLER_CONFIG.as_bytes()), &environment, &[]);
+    assert_eq!(
+        format!("{:#}", result.expect_err("the password is changed")),
+        "listener.name.controller.plain.sasl.jaas.config in the environment: it is not in UTF-8"
+    );
+}
+
+#[test]
 fn kafka_keys_are_read_from_the_environment() {
     let environment = [
         ("KAFKA_LOG_RETENTION_HOURS", "2"),

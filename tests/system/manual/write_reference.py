@@ -69,7 +69,7 @@ VARIABLES = [
     "| `RUST_LOG` | the log level; takes precedence over `yakt.log` |",
     "| `TOKIO_WORKER_THREADS` | the number of worker threads; by default one for each two cores, at most 4 |",
     "| `TMPDIR` | where commands keep temporary files |",
-    "| `KAFKA_OPTS` | only `-Djava.security.auth.login.config` in it is read: a JAAS file |",
+    "| `KAFKA_OPTS` | only its `-D` options are read: they name [a JAAS file](security.md#jaas-files) and set the properties in it |",
 ]
 GROUPS = [
     ("The node and its quorum", "process.roles"),
@@ -101,7 +101,7 @@ def configuration(yakt: Path) -> str:
             "Later sources take precedence: file, environment, `--override`. A wrong value or an unknown `yakt.` key stops the start. A Kafka key "
             "that YAKt does not use is named once in the log."
         ),
-        "Files are read as Java reads them: write a letter beyond ASCII like `\\u00fc`, and a backslash twice. Values of `yakt.*` keys can also be UTF-8, and their times can have a unit, such as `7d`. UTF-16 and byte-order marks are read, too.",
+        "Files are read as Java reads them: write a letter beyond ASCII like `\\u00fc`, and a backslash twice. Values of `yakt.*` keys can also be UTF-8, and their times can have a unit, such as `7d`. [Forms of input](input.md#encodings-of-files) has the encodings of all files.",
     ]
     table: list[str] = []
     for name, kind, field_default, about in keys:
