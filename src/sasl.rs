@@ -18,6 +18,8 @@ mod plain;
 mod verify_credentials;
 mod scram;
 mod sasl_server;
+mod signed_token;
+mod signing_key;
 mod signing_keys;
 mod token_request;
 

@@ -111,15 +111,22 @@ impl HttpClient {
         let authority = authority.split_once("://").map_or("", |(_, authority)| authority);
         let mut request =
             Request::builder().method(method).uri(path).header(header::HOST, authority);
+        let mut authorization = Vec::new();
         if let Some(credentials) = &self.credentials {
-            request =
-                request.header(header::AUTHORIZATION, credentials.authorization_header().await?);
+            authorization = credentials.authorization_header().await?;
+            request = request.header(header::AUTHORIZATION, &*authorization);
         }
         let response =
             timeout(RESPONSE_TIMEOUT, send_request(stream, request.body(String::new())?));
         let response = response.await.with_context(|| format!("{self} does not answer"))??;
         if !response.status().is_success() {
             let status = response.status();
+            if status == StatusCode::UNAUTHORIZED
+                && let Some(HttpClientCredentials::Token(tokens)) = &self.credentials
+                && let Some(token) = authorization.strip_prefix(b"Bearer ")
+            {
+                tokens.replace_refused_token(&token.to_vec().into());
+            }
             let retry_after = response.headers().get(header::RETRY_AFTER);
             let retry_after =
                 retry_after.and_then(|value| value.to_str().ok()?.trim().parse().ok());

@@ -4,13 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use jsonwebtoken::{Algorithm, Validation};
 use serde_json::{Map, Value};
 
 use super::signing_keys::SigningKeys;
 use super::verify_credentials::{LoginRejection, VerifiedProof};
 use super::{ClockReading, LoginRole, name_for_log};
-use crate::ids::{Millis, Secret};
+use crate::ids::Millis;
 use crate::metrics::LoginFailure;
 use crate::settings::sasl::LoginCredentials;
 use crate::settings::sasl::oauth::OauthKeys;
@@ -74,7 +73,7 @@ pub fn verify_token(
     keys: &SigningKeys,
     now: Millis,
 ) -> Result<(String, Millis), TokenRejection> {
-    let claims = Claims::from_json(&verify_signature(token, keys)?, config, now)
+    let claims = Claims::from_json(&keys.verified_claims(token)?, config, now)
         .map_err(TokenRejection::For)?;
     Ok((claims.user, claims.expiry_ms))
 }
@@ -108,46 +107,10 @@ pub(super) fn verify_message(
     if !message.authzid.is_empty() && message.authzid != user {
         return Err(LoginRejection::authzid_mismatch(&user));
     }
-    let is_same_user = signing_keys
-        .login_token()
-        .is_some_and(|own_token| token_has_user(&own_token, &user, oauth, signing_keys));
+    let is_same_user =
+        signing_keys.own_claims().is_some_and(|claims| oauth.user_name(&claims) == Some(&user));
     let role = if is_same_user { LoginRole::SameUser } else { LoginRole::User };
     Ok(VerifiedProof { expiry_ms: Some(expiry_ms), ..VerifiedProof::for_user(&user, role) })
-}
-
-/// Whether this node's own token has this user. Its expiry does not matter, because a new one may be on its
-/// way.
-fn token_has_user(own_token: &Secret, user: &str, config: &OauthKeys, keys: &SigningKeys) -> bool {
-    let claims = std::str::from_utf8(&own_token.0)
-        .ok()
-        .and_then(|own_token| verify_signature(own_token, keys).ok());
-    claims.is_some_and(|claims| config.user_name(&claims) == Some(user))
-}
-
-/// The claims of a token that one of the keys signed.
-fn verify_signature(
-    token: &str,
-    signing_keys: &SigningKeys,
-) -> Result<Map<String, Value>, TokenRejection> {
-    let reject = |reason: &str| TokenRejection::For(reason.to_owned());
-    let header = jsonwebtoken::decode_header(token).map_err(|_| reject("cannot be read"))?;
-    // A public key must not be used as the secret of an HMAC.
-    if matches!(header.alg, Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512) {
-        let reason = format!("is signed with {:?}, which is unsafe with a public key", header.alg);
-        return Err(TokenRejection::For(reason));
-    }
-    let keys = signing_keys.find_keys(header.kid.as_deref(), header.alg);
-    if keys.is_empty() {
-        return Err(TokenRejection::UnknownKey);
-    }
-    // Times and names are checked below, with this node's clock and Kafka's rules.
-    let mut validation = Validation::new(header.alg);
-    validation.required_spec_claims.clear();
-    (validation.validate_exp, validation.validate_aud) = (false, false);
-    let mut claims = keys
-        .iter()
-        .filter_map(|key| jsonwebtoken::decode::<Map<String, Value>>(token, key, &validation).ok());
-    claims.next().map(|data| data.claims).ok_or_else(|| reject("has a wrong signature"))
 }
 
 /// The claims that a login needs.

@@ -50,6 +50,7 @@ pub struct SaslClient {
     /// has the next one.
     pub correlation: i32,
     state: SaslClientState,
+    is_token_refused: bool,
 }
 
 enum SaslClientState {
@@ -101,6 +102,7 @@ impl SaslClient {
             login_count: 0,
             correlation: 0,
             state: SaslClientState::Idle,
+            is_token_refused: false,
         }
     }
 
@@ -135,6 +137,7 @@ impl SaslClient {
                 // The server refuses with a text, waits for one byte, and logs the reason.
                 _ => {
                     self.state = SaslClientState::AwaitingError;
+                    self.is_token_refused = true;
                     Ok(SaslClientStep::Send(self.encode_authenticate_request(vec![1])))
                 }
             },
@@ -162,6 +165,11 @@ impl SaslClient {
             }
             SaslClientState::Idle => Err("it sent an unexpected response".to_owned()),
         }
+    }
+
+    /// The token of this login, if the server has refused it.
+    pub(crate) fn refused_token(&self) -> Option<&Secret> {
+        self.is_token_refused.then_some(&self.login.password)
     }
 
     /// The probable reason if the server closed the connection instead of a response.
@@ -237,12 +245,13 @@ impl SaslClient {
     }
 
     /// The token of a response without an error, and the next step if it was the last one.
-    fn decode_response(&self, frame: Bytes) -> Result<(Bytes, SaslClientStep), String> {
+    fn decode_response(&mut self, frame: Bytes) -> Result<(Bytes, SaslClientStep), String> {
         let response: SaslAuthenticateResponse =
             decode_response_body(frame, self.correlation, AUTHENTICATE_VERSION)?;
         if response.error_code != 0 {
             let text = response.error_message.unwrap_or_default();
             if self.mechanism == Mechanism::OauthBearer {
+                self.is_token_refused = true;
                 let text = text_for_log(&text);
                 return Err(format!(
                     "it refuses the token of this node; its log has the reason ({text})"

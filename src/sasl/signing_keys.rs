@@ -6,15 +6,14 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures::FutureExt;
 use futures::channel::oneshot;
-use jsonwebtoken::jwk::{Jwk, KeyAlgorithm, PublicKeyUse};
-use jsonwebtoken::{Algorithm, DecodingKey};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
+use super::signed_token::SignedToken;
+use super::signing_key::{SigningKey, key_family, select_key};
+use super::{TokenRejection, name_for_log};
 use crate::ids::Secret;
 use crate::locks::lock;
 
@@ -28,9 +27,19 @@ const WAITERS_MAX: usize = 1_000;
 #[derive(Default)]
 pub struct SigningKeys {
     keys: Mutex<Arc<Vec<SigningKey>>>,
+    /// The keys of the last document that cannot be used, each with the reason. They are logged once.
+    ignored_keys: Mutex<Vec<String>>,
     refresh: Mutex<RefreshState>,
-    /// The token with which this node logs in to the other controllers.
-    own_token: Mutex<Option<Secret>>,
+    own_login: Mutex<OwnLogin>,
+}
+
+/// The login of this node to the other controllers.
+#[derive(Default)]
+struct OwnLogin {
+    token: Option<Secret>,
+    /// The claims of the last of its tokens that was signed with a known key. They stay while the provider replaces
+    /// its key, because the token and the keys are not fetched at the same time.
+    verified_claims: Option<Arc<Map<String, Value>>>,
 }
 
 /// Requests for a refresh, because a token has an unknown key.
@@ -40,12 +49,6 @@ struct RefreshState {
     /// The task that fetches the keys.
     fetcher: Option<Waker>,
     waiters: Vec<oneshot::Sender<()>>,
-}
-
-struct SigningKey {
-    id: Option<String>,
-    algorithm: Option<KeyAlgorithm>,
-    key: DecodingKey,
 }
 
 #[derive(Deserialize)]
@@ -62,15 +65,34 @@ impl SigningKeys {
         if document.keys.len() > KEYS_MAX {
             return Err(format!("it has {} keys, more than {KEYS_MAX}", document.keys.len()));
         }
-        // Keys of unknown types are ignored.
-        let keys: Vec<SigningKey> =
-            document.keys.into_iter().filter_map(SigningKey::from_jwk).collect();
+        let keys = self.usable_keys(&document.keys);
         if keys.is_empty() {
             return Err("it has no key for signatures".to_owned());
         }
         let count = keys.len();
         *lock(&self.keys) = Arc::new(keys);
+        self.verify_own_token();
         Ok(count)
+    }
+
+    /// Logs the other keys, unless the last document had them too.
+    fn usable_keys(&self, published_keys: &[Value]) -> Vec<SigningKey> {
+        let (mut keys, mut ignored_keys) = (Vec::new(), Vec::new());
+        for value in published_keys {
+            match SigningKey::from_jwk(value) {
+                Ok(key) => keys.push(key),
+                Err(reason) => {
+                    let id = value["kid"].as_str().unwrap_or("without kid");
+                    ignored_keys.push(format!("{}: {reason}", name_for_log(id)));
+                }
+            }
+        }
+        let mut logged_keys = lock(&self.ignored_keys);
+        for key in ignored_keys.iter().filter(|key| !logged_keys.contains(key)) {
+            tracing::info!("ignored the identity provider's key {key}");
+        }
+        *logged_keys = ignored_keys;
+        keys
     }
 
     /// Requests a refresh, because a token has an unknown key. The returned future ends after the refresh;
@@ -111,12 +133,21 @@ impl SigningKeys {
     /// Sets the token with which this node logs in to the other controllers. They log in with a token for the
     /// same user.
     pub fn set_own_token(&self, token: Secret) {
-        *lock(&self.own_token) = Some(token);
+        lock(&self.own_login).token = Some(token);
+        self.verify_own_token();
     }
 
-    /// The token with which this node logs in.
-    pub(super) fn login_token(&self) -> Option<Secret> {
-        lock(&self.own_token).clone()
+    fn verify_own_token(&self) {
+        let mut own_login = lock(&self.own_login);
+        let token = own_login.token.as_ref().and_then(|token| std::str::from_utf8(&token.0).ok());
+        if let Some(claims) = token.and_then(|token| self.verified_claims(token).ok()) {
+            own_login.verified_claims = Some(Arc::new(claims));
+        }
+    }
+
+    /// The claims with which this node logs in. They may have expired.
+    pub(super) fn own_claims(&self) -> Option<Arc<Map<String, Value>>> {
+        lock(&self.own_login).verified_claims.clone()
     }
 
     /// The number of known keys.
@@ -124,51 +155,23 @@ impl SigningKeys {
         lock(&self.keys).len()
     }
 
-    /// The keys that may have signed a token with this header; none if its key is unknown.
-    pub(super) fn find_keys(&self, id: Option<&str>, algorithm: Algorithm) -> Vec<DecodingKey> {
+    /// The claims of a token that one of these keys has signed.
+    pub(super) fn verified_claims(
+        &self,
+        token: &str,
+    ) -> Result<Map<String, Value>, TokenRejection> {
+        let unreadable = || TokenRejection::For("cannot be read".to_owned());
+        let token = SignedToken::parse(token).ok_or_else(unreadable)?;
+        if key_family(&token.header.alg).is_none() {
+            let algorithm = name_for_log(&token.header.alg);
+            return Err(TokenRejection::For(format!("has the unsupported algorithm {algorithm}")));
+        }
         let keys = Arc::clone(&lock(&self.keys));
-        let is_candidate = |key: &&SigningKey| {
-            key.key.family() == algorithm.family()
-                && key.algorithm.is_none_or(|key_algorithm| key_algorithm == algorithm.into())
-                && (id.is_none() || key.id.as_deref() == id)
-        };
-        keys.iter().filter(is_candidate).map(|key| key.key.clone()).collect()
-    }
-}
-
-impl SigningKey {
-    fn from_jwk(mut value: Value) -> Option<Self> {
-        correct_rsa_key(&mut value);
-        let key: Jwk = serde_json::from_value(value).ok()?;
-        let common_parameters = &key.common;
-        if common_parameters
-            .public_key_use
-            .as_ref()
-            .is_some_and(|key_use| *key_use != PublicKeyUse::Signature)
-        {
-            return None;
+        if !select_key(&keys, &token.header).ok_or(TokenRejection::UnknownKey)?.has_signed(&token) {
+            // The provider may have a new key with the same id, or without one. This login does not wait for it.
+            drop(self.request_refresh());
+            return Err(TokenRejection::For("has a wrong signature".to_owned()));
         }
-        let id = common_parameters.key_id.clone();
-        let algorithm = common_parameters.key_algorithm;
-        let key = DecodingKey::from_jwk(&key).ok()?;
-        Some(Self { id, algorithm, key })
-    }
-}
-
-/// Gives an RSA key the form of RFC 7518. Some providers deviate from it in ways that Kafka accepts: their numbers are in
-/// standard Base64, have padding or a leading zero byte, or the algorithm is the type of the key.
-fn correct_rsa_key(key: &mut Value) {
-    let Some(key) = key.as_object_mut().filter(|key| key.get("kty").is_some_and(|it| it == "RSA"))
-    else {
-        return;
-    };
-    key.retain(|name, value| name != "alg" || value != "RSA");
-    for name in ["n", "e"] {
-        let Some(Value::String(number)) = key.get_mut(name) else { continue };
-        let url_safe_number = number.trim_end_matches('=').replace('+', "-").replace('/', "_");
-        if let Ok(bytes) = URL_SAFE_NO_PAD.decode(url_safe_number) {
-            let zero_count = bytes.iter().take_while(|byte| **byte == 0).count();
-            *number = URL_SAFE_NO_PAD.encode(&bytes[zero_count..]);
-        }
+        token.unverified_claims().ok_or_else(unreadable)
     }
 }

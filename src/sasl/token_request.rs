@@ -2,11 +2,12 @@
 //! (`ClientCredentialsRequestFormatterFactory`, `JwtResponseParser`, 4.3.1).
 
 use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::STANDARD;
 use form_urlencoded::Serializer;
 use serde_json::{Map, Value};
 
 use super::name_for_log;
+use super::signed_token::SignedToken;
 use crate::ids::{Millis, Secret};
 use crate::settings::sasl::oauth_client::{OauthClientAuth, OauthClientKeys};
 
@@ -79,8 +80,6 @@ impl OwnToken {
     /// Reads a token from a file.
     pub fn read(token: &str) -> Result<Self, String> {
         let token = token.trim();
-        // This decoder does not know the algorithm `none`.
-        jsonwebtoken::decode_header(token).map_err(|_| "its token is not a signed JWT")?;
         let (issued_at, expiry) = issue_and_expiry(token)?;
         let lifetime_ms = ((expiry - issued_at) * 1000.0) as i64;
         Ok(Self { token: token.as_bytes().to_vec().into(), lasts_ms: lifetime_ms })
@@ -98,10 +97,8 @@ impl OwnToken {
 
 /// The claims `iat` and `exp` of a token, in seconds since 1970.
 fn issue_and_expiry(token: &str) -> Result<(f64, f64), &'static str> {
-    let claims = token.split('.').nth(1).and_then(|payload| URL_SAFE_NO_PAD.decode(payload).ok());
-    let claims =
-        claims.and_then(|payload| serde_json::from_slice::<Map<String, Value>>(&payload).ok());
-    let claims = claims.ok_or("the claims of its token are invalid")?;
+    let token = SignedToken::parse(token).ok_or("its token is not a signed JWT")?;
+    let claims = token.unverified_claims().ok_or("the claims of its token are invalid")?;
     let time = |name: &str| claims.get(name).and_then(Value::as_f64);
     time("iat").zip(time("exp")).ok_or("its token has no lifetime (exp, iat)")
 }
@@ -117,6 +114,8 @@ pub fn error_in_response(response: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
+
+    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
     use super::*;
     use crate::settings::per_listener_keys::PerListenerKeys;

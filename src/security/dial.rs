@@ -88,7 +88,7 @@ pub(super) async fn connect_and_authenticate(
     if security.tls.is_none() && security.sasl.is_none() {
         return Ok(ConnectionStream::Plain(socket));
     }
-    let login = match (&security.tokens, &security.sasl) {
+    let mut login = match (&security.tokens, &security.sasl) {
         // The identity provider has a time limit of its own.
         (Some(tokens), _) => {
             let rejection = || HandshakeRejection(format!("{} needs a token", join(host, *port)));
@@ -100,7 +100,13 @@ pub(super) async fn connect_and_authenticate(
         (None, keys) => keys.as_ref().and_then(|keys| SaslClient::new(keys, secure_random_bytes())),
     };
     let step_timeout = connect_timeout.max(STEP_TIMEOUT);
-    let stream = authenticate_stream(security, host, socket, login, step_timeout).await;
+    let stream = authenticate_stream(security, host, socket, login.as_mut(), step_timeout).await;
+    if let Some(tokens) = &security.tokens
+        && let Some(token) = login.as_ref().and_then(SaslClient::refused_token)
+    {
+        // The next connection gets the new token.
+        tokens.replace_refused_token(token);
+    }
     stream.map_err(|error| {
         if is_interruption(&error) {
             error.context(format!("{} did not complete the handshake", join(host, *port)))
@@ -147,7 +153,7 @@ async fn authenticate_stream(
     security: &ListenerSecurity,
     host: &str,
     socket: TcpStream,
-    login: Option<SaslClient>,
+    login: Option<&mut SaslClient>,
     step_timeout: Duration,
 ) -> Result<ConnectionStream> {
     let silence_error = |_| HandshakeTimeout;
@@ -163,7 +169,7 @@ async fn authenticate_stream(
             ConnectionStream::Tls(Box::new(stream.into()))
         }
     };
-    if let Some(mut login) = login {
+    if let Some(login) = login {
         let mut frame = login.begin();
         loop {
             let response = timeout(step_timeout, exchange_frame(&mut stream, &frame)).await;

@@ -20,6 +20,7 @@ use crate::files::read_bounded;
 use crate::sasl::{TokenRequest, error_in_response};
 use crate::settings::sasl::oauth::OauthEndpoint;
 use crate::settings::tls::TlsKeys;
+use crate::text_normalization;
 use crate::tls::{Tls, TlsUse};
 
 /// Maximum size of a document.
@@ -47,7 +48,7 @@ impl IdentityProviderClient {
         token_request: Option<&TokenRequest>,
     ) -> Result<Vec<u8>> {
         match endpoint {
-            OauthEndpoint::File(path) => read_document_file(path).await,
+            OauthEndpoint::File(path) => read_document_file(path).await.map(String::into_bytes),
             OauthEndpoint::Http(uri) => {
                 let tls = self.0.as_ref().map(Tls::client);
                 timeout(FETCH_TIMEOUT, connect_and_send(&self.1, uri, tls, token_request))
@@ -58,14 +59,15 @@ impl IdentityProviderClient {
     }
 }
 
-/// Reads a file on a thread that may block.
-pub(super) async fn read_document_file(path: &Path) -> Result<Vec<u8>> {
-    let path = path.to_owned();
-    let read_file = move || {
-        read_bounded(&path, DOCUMENT_BYTES_MAX)
-            .with_context(|| format!("{} cannot be read", path.display()))
+/// Reads a text file on a thread that may block.
+pub(super) async fn read_document_file(path: &Path) -> Result<String> {
+    let owned_path = path.to_owned();
+    let read_file = move || -> Result<String> {
+        Ok(text_normalization::decode(&read_bounded(owned_path, DOCUMENT_BYTES_MAX)?)?
+            .into_valid()?)
     };
-    tokio::task::spawn_blocking(read_file).await?
+    let text = tokio::task::spawn_blocking(read_file).await?;
+    text.with_context(|| format!("{} cannot be read", path.display()))
 }
 
 fn check_document_length(document: &[u8]) -> Result<()> {
@@ -210,6 +212,13 @@ mod tests {
         assert!(request.starts_with("get /keys?a=b http/1.1\r\n"), "{request}");
         assert!(request.contains("\r\nhost: 127.0.0.1:"), "{request}");
         assert!(request.contains("\r\nuser-agent: yakt/"), "{request}");
+    }
+
+    #[tokio::test]
+    async fn file_is_read_without_its_byte_order_mark() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "\u{feff}{}").unwrap();
+        assert_eq!(read_document_file(file.path()).await.unwrap(), "{}");
     }
 
     #[tokio::test]

@@ -1,12 +1,12 @@
 //! The token with which this node logs in to the other controllers. It is fetched when it is first needed,
-//! and replaced before it expires.
+//! and replaced before it expires, or when a server refuses it.
 //!
 //! Connections use the old token while it is valid, and wait only if there is none.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use tokio::time::Instant;
 
 use super::identity_provider;
@@ -24,6 +24,8 @@ const BACKOFF_MIN: Duration = Duration::from_millis(100);
 /// A token is used for at least this time, even if it seems to have expired: the clock of this node may be wrong. So a
 /// provider that repeats an old token is asked at most once in this time.
 const REUSE_TIME_MIN: Duration = Duration::from_secs(1);
+/// Minimum interval between two replacements of refused tokens, because a server may refuse every token.
+const REFUSAL_INTERVAL_MIN: Duration = Duration::from_secs(10);
 
 /// This node's token and its source.
 pub struct LoginTokenSource {
@@ -32,6 +34,8 @@ pub struct LoginTokenSource {
     /// The signing keys of the same listener, which recognise tokens for the same user.
     signing_keys: Option<Arc<SigningKeys>>,
     current_token: Mutex<Option<CachedToken>>,
+    /// When a refusal has last caused a request.
+    last_refusal_at: Mutex<Option<Instant>>,
     /// Held while a token is requested.
     attempts: tokio::sync::Mutex<Attempts>,
 }
@@ -58,9 +62,14 @@ impl LoginTokenSource {
         signing_keys: Option<Arc<SigningKeys>>,
     ) -> Result<Self> {
         let provider = IdentityProviderClient::load(keys.tls.as_ref())?;
-        let current_token = Mutex::default();
-        let attempts = tokio::sync::Mutex::default();
-        Ok(Self { oauth_config: keys, provider, signing_keys, current_token, attempts })
+        Ok(Self {
+            oauth_config: keys,
+            provider,
+            signing_keys,
+            current_token: Mutex::default(),
+            last_refusal_at: Mutex::default(),
+            attempts: tokio::sync::Mutex::default(),
+        })
     }
 
     /// A valid token.
@@ -80,6 +89,25 @@ impl LoginTokenSource {
             Some(current_token) => Ok(current_token.token),
             None => refresh_task.await?,
         }
+    }
+
+    /// Requests a new token because a server has refused this one, as it does when the provider has withdrawn its
+    /// signing key. The old token stays in use until then: other servers may accept it, and the provider may be down.
+    pub(crate) fn replace_refused_token(self: &Arc<Self>, refused_token: &Secret) {
+        let now = Instant::now();
+        let mut last_refusal_at = lock(&self.last_refusal_at);
+        if last_refusal_at.is_some_and(|time| now < time + REFUSAL_INTERVAL_MIN) {
+            return;
+        }
+        match &mut *lock(&self.current_token) {
+            Some(cached_token) if cached_token.token == *refused_token => {
+                cached_token.refresh_at = now
+            }
+            _ => return,
+        }
+        *last_refusal_at = Some(now);
+        let tokens = Arc::clone(self);
+        tokio::spawn(async move { tokens.replace_token().await });
     }
 
     /// Requests a new token, unless another task just did.
@@ -140,8 +168,7 @@ impl LoginTokenSource {
         let OauthClientKeys { token_endpoint_url: endpoint, proof: auth, .. } = &self.oauth_config;
         let assertion = match auth {
             OauthClientAuth::Assertion { file, .. } | OauthClientAuth::Exchange(file) => {
-                String::from_utf8(identity_provider::read_document_file(file).await?)
-                    .with_context(|| format!("{} is not text", file.display()))?
+                identity_provider::read_document_file(file).await?
             }
             OauthClientAuth::Secret { .. } => String::new(),
             OauthClientAuth::None => {
@@ -163,6 +190,8 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::client::http_client::HttpClient;
+    use crate::settings::Settings;
     use crate::settings::sasl::oauth::OauthEndpoint;
 
     /// Answers one request and returns it.
@@ -264,5 +293,85 @@ mod tests {
         while text(tokens.get().await) != second_token {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
+    }
+
+    #[tokio::test]
+    async fn refused_token_is_replaced_at_a_limited_rate() {
+        let provider = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let tokens = token_source(provider.local_addr().unwrap().port());
+        let [first, second, third] =
+            ["first", "second", "third"].map(|name| Secret(test_token(name, 600).into_bytes()));
+        let issue = async |token: &Secret| {
+            let response = format!("{{\"access_token\": \"{}\"}}", token.0.escape_ascii());
+            respond_to_request(&provider, "200 OK", &response).await;
+            // The request holds this lock until it has stored its result.
+            drop(tokens.attempts.lock().await);
+        };
+        let is_due = || lock(&tokens.current_token).as_ref().unwrap().refresh_at <= Instant::now();
+        assert_eq!(tokio::join!(tokens.get(), issue(&first)).0.unwrap(), first);
+
+        tokens.replace_refused_token(&first);
+        issue(&second).await;
+        assert_eq!(tokens.get().await.unwrap(), second);
+        tokens.replace_refused_token(&second);
+        assert!(!is_due(), "the last replacement is too recent");
+
+        tokio::time::pause();
+        tokio::time::advance(REFUSAL_INTERVAL_MIN).await;
+        tokio::time::resume();
+        tokens.replace_refused_token(&first);
+        assert!(!is_due(), "that token is replaced already");
+        tokens.replace_refused_token(&second);
+        respond_to_request(&provider, "503 Away", "").await;
+        drop(tokens.attempts.lock().await);
+        tokio::time::sleep(BACKOFF_MIN).await;
+        assert_eq!(tokens.get().await.unwrap(), second, "other servers may accept it");
+        issue(&third).await;
+        assert_eq!(tokens.get().await.unwrap(), third);
+    }
+
+    #[tokio::test]
+    async fn http_client_replaces_a_refused_token() {
+        let provider = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let node = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let package = "org.apache.kafka.common.security.oauthbearer";
+        let config = format!(
+            "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n\
+             sasl.jaas.config={package}.OAuthBearerLoginModule required clientId=c clientSecret=s;\n\
+             sasl.login.callback.handler.class={package}.OAuthBearerLoginCallbackHandler\n\
+             sasl.oauthbearer.token.endpoint.url=http://{}/t",
+            provider.local_addr().unwrap()
+        );
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, config).unwrap();
+        let address = node.local_addr().unwrap().to_string();
+        let client =
+            HttpClient::at(Some(&address), Some(file.path()), &Settings::default()).unwrap();
+        let [first, second] = ["first", "second"].map(|name| test_token(name, 600));
+        let issue_tokens = async {
+            for token in [&first, &second] {
+                let response = format!("{{\"access_token\": \"{token}\"}}");
+                respond_to_request(&provider, "200 OK", &response).await;
+            }
+        };
+        let accept_second_token = async {
+            loop {
+                let (mut stream, _) = node.accept().await.unwrap();
+                let mut request = String::new();
+                while !request.ends_with("\r\n\r\n") {
+                    request.push(stream.read_u8().await.unwrap().into());
+                }
+                let status = if request.contains(&second) { "200 OK" } else { "401 No" };
+                let response = format!("HTTP/1.1 {status}\r\nContent-Length: 0\r\n\r\n");
+                stream.write_all(response.as_bytes()).await.unwrap();
+                if request.contains(&second) {
+                    break;
+                }
+            }
+        };
+        let repeat_request = async { while client.get("/").await.is_err() {} };
+        let all = async { tokio::join!(issue_tokens, accept_second_token, repeat_request) };
+        let result = tokio::time::timeout(Duration::from_secs(30), Box::pin(all)).await;
+        assert!(result.is_ok(), "the client keeps its refused token");
     }
 }

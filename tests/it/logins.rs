@@ -1,6 +1,9 @@
 //! Tests how three controllers with an authorizer authenticate each other, also during a rolling configuration change.
 
+mod signed_tokens;
+
 use std::path::Path;
+use std::process::Output;
 
 use kafka_protocol::messages::DescribeAclsRequest;
 use testkit::node::{CLUSTER, Node};
@@ -169,7 +172,7 @@ fn jaas_file_from_kafka_opts_is_used() {
     let root = directory.path();
     let module = "org.apache.kafka.common.security.plain.PlainLoginModule required";
     let sections = format!(
-        "KafkaServer {{\n  {module}\n  username=\"super\"\n  password=\"s1\"\n  user_super=\"s1\"\n  user_app=\"a1\";\n}};\n\
+        "KafkaServer {{\n  {module}\n  username=\"super\"\n  password=\"${{super.password}}\"\n  user_super=\"${{super.password}}\"\n  user_app=\"a1\";\n}};\n\
          KafkaClient {{ {module} username=super password=s1; }};\n"
     );
     std::fs::write(root.join("jaas.conf"), sections).unwrap();
@@ -181,9 +184,15 @@ fn jaas_file_from_kafka_opts_is_used() {
     std::fs::write(root.join("node.properties"), node).unwrap();
     let client = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n";
     std::fs::write(root.join("client.properties"), client).unwrap();
+    let file_option = "-Djava.security.auth.login.config=jaas.conf";
+    let without_password =
+        yakt_command(root, &["doctor", "node.properties"]).env("KAFKA_OPTS", file_option).output();
+    let Output { status, stdout, stderr } = without_password.unwrap();
+    let refusal = String::from_utf8([stdout, stderr].concat()).unwrap();
+    assert!(!status.success() && refusal.contains("option password: a system"), "{refusal}");
     let with_file = |args: &[&str]| {
         let mut command = yakt_command(root, args);
-        command.env("KAFKA_OPTS", "-Xmx1g -Djava.security.auth.login.config=jaas.conf");
+        command.env("KAFKA_OPTS", format!("-Xmx1g {file_option} -Dsuper.password=s1"));
         command
     };
     let node = Node::from_command(with_file(&["run", "node.properties"]));
@@ -194,6 +203,12 @@ fn jaas_file_from_kafka_opts_is_used() {
         let status = successful_stdout(output.unwrap());
         assert!(status.contains("1 of 1 voters are up to date"), "{status}");
     }
+    let placeholder =
+        format!("sasl.jaas.config={module} username=super password=\"${{super.password}}\";");
+    std::fs::write(root.join("placeholder.properties"), format!("{client}{placeholder}")).unwrap();
+    let args = ["status", kafka, "--command-config", "placeholder.properties"];
+    let refusal = String::from_utf8(with_file(&args).output().unwrap().stderr).unwrap();
+    assert!(refusal.contains("Invalid username or password"), "{refusal}");
     let doctor = successful_stdout(with_file(&["doctor", "node.properties"]).output().unwrap());
     assert!(!doctor.contains("WRONG"), "{doctor}");
 }

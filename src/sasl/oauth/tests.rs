@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use jsonwebtoken::jwk::Jwk;
-use jsonwebtoken::{EncodingKey, Header};
+use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, SignatureAlgorithm};
 use serde_json::json;
 
@@ -111,7 +111,7 @@ fn only_issuer_signatures_are_accepted() {
     for (issuer, id, expected) in [
         (&ec, Some("e"), Ok(())),
         (&rsa, Some("r"), Ok(())),
-        // Without a name the keys are tried.
+        // Without a name, the type of the key decides.
         (&ec, None, Ok(())),
         (&ec, Some("new"), Err("the issuer does not publish")),
         (&ec, Some("r"), Err("the issuer does not publish")),
@@ -146,32 +146,54 @@ fn only_issuer_signatures_are_accepted() {
     assert!(reason.contains("HS256"), "{reason}");
 }
 
-/// Both machines, as a listener and somebody who has a token.
+/// `Judge.java` has written the cases, with the results of Kafka's validator.
 #[test]
-fn rsa_keys_are_accepted_in_the_forms_that_kafka_accepts() {
-    use base64::Engine as _;
-    use base64::engine::general_purpose::{STANDARD, URL_SAFE, URL_SAFE_NO_PAD};
+fn keys_are_accepted_in_the_forms_that_kafka_accepts() {
+    const REFUSED_ONLY_BY_YAKT: [&str; 2] = ["Ed448", "HS256 with a published secret"];
+    let cases = include_str!("../../../tests/data/signing-keys/judged.tsv");
+    let config = oauth_config(&[]);
+    let differences = cases.lines().filter_map(|line| {
+        let [name, kafka_result, document, token] = line.split('\t').collect::<Vec<_>>()[..] else {
+            panic!("{line}")
+        };
+        let keys = SigningKeys::default();
+        let result = keys.replace(document.as_bytes());
+        let result = result.and_then(|_| verify_login(&bearer_message(token), &config, &keys));
+        let expected = kafka_result == "accepted" && !REFUSED_ONLY_BY_YAKT.contains(&name);
+        (result.is_ok() != expected).then_some((name, result))
+    });
+    assert_eq!(differences.collect::<Vec<_>>(), []);
+    assert!(cases.lines().count() > 60);
+}
 
-    let issuer = Issuer::new(Algorithm::RS256, "r");
-    let message = bearer_message(&issuer.sign_token(Some("r"), &valid_claims()));
-    let modulus =
-        URL_SAFE_NO_PAD.decode(issuer.jwk()["n"].as_str().expect("text")).expect("Base64");
-    for (field, value, is_accepted) in [
-        ("n", URL_SAFE_NO_PAD.encode([&[0], &modulus[..]].concat()), true),
-        ("n", URL_SAFE.encode(&modulus), true),
-        ("n", STANDARD.encode(&modulus), true),
-        ("e", "AAEAAQ==".to_owned(), true),
-        ("alg", "RSA".to_owned(), true),
-        ("alg", "RS512".to_owned(), false),
-        ("n", URL_SAFE_NO_PAD.encode([&[1], &modulus[..]].concat()), false),
-    ] {
-        let mut key = issuer.jwk();
-        key[field] = value.as_str().into();
-        let result = verify_login(&message, &oauth_config(&[]), &signing_keys(&[key]));
-        assert_eq!(result.is_ok(), is_accepted, "{field}={value}: {result:?}");
+#[test]
+fn wrong_signature_requests_the_keys_again() {
+    let (old_issuer, new_issuer) =
+        (Issuer::new(Algorithm::ES256, "same"), Issuer::new(Algorithm::ES256, "same"));
+    let keys = signing_keys(&[old_issuer.jwk()]);
+    let message = bearer_message(&new_issuer.sign_token(Some("same"), &valid_claims()));
+    verify_login(&message, &oauth_config(&[]), &keys).expect_err("the key is not fetched yet");
+    assert!(keys.refresh_requested().now_or_never().is_some());
+}
+
+#[test]
+fn controllers_recognize_each_other_while_the_provider_replaces_its_key() {
+    let issuers = [Issuer::new(Algorithm::ES256, "old"), Issuer::new(Algorithm::ES256, "new")];
+    let token = |index: usize| issuers[index].sign_token(Some(issuers[index].id), &valid_claims());
+    let keys = SigningKeys::default();
+    let now = ClockReading { wall: NOW * 1000, ticks: Ticks(0) };
+    // The issuer of this node's token, and that of the known key and of the peer's token.
+    for (own_issuer, known_issuer) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+        keys.set_own_token(token(own_issuer).into_bytes().into());
+        let document = json!({ "keys": [issuers[known_issuer].jwk()] }).to_string();
+        keys.replace(document.as_bytes()).expect("valid");
+        let message = bearer_message(&token(known_issuer));
+        let proof = verify_message(&message, Some(&oauth_config(&[])), Some(&keys), now);
+        assert_eq!(proof.ok().map(|proof| proof.role), Some(LoginRole::SameUser));
     }
 }
 
+/// Both machines, as a listener and somebody who has a token.
 #[test]
 fn valid_token_authenticates_its_user() {
     let issuer = Issuer::new(Algorithm::ES256, "e");
