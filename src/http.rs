@@ -117,7 +117,7 @@ fn all_routes() -> Vec<Route> {
             .with_required_names(&["topic_name"])
             .with_response_type::<legacy::record_json::RecordJson>(),
         Route::post("/create_partition", Each("Alter on the topic"), post(legacy::endpoints::create_partition))
-            .with_description("Adds one partition to a topic.")
+            .with_description("Adds one partition to a topic. While a Kafka broker is registered, it refuses an id that would leave a new gap.")
             .with_record_body(&legacy::record_json::PARTITION, legacy::endpoints::CREATE_PARTITION)
             .with_required_names(&["name", "fields.topicUUID", "fields.partitionId"])
             .with_response_type::<legacy::endpoints::PartitionChanged>(),

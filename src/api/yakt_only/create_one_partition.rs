@@ -1,5 +1,5 @@
-//! Adds one partition with its replicas, ISR and leader. Indexes may have gaps: the next partition that Kafka
-//! creates gets the highest index plus one.
+//! Adds one partition with its replicas, ISR and leader. Kafka's tools fail on a gap in the indexes, so a new gap is
+//! allowed only while no Kafka broker is registered. An existing gap can be filled in any order.
 
 use kafka_protocol::error::ResponseError;
 use serde::{Deserialize, Serialize};
@@ -42,6 +42,14 @@ impl CreateOnePartition {
         if topic.partition(index).is_some() {
             let text = format!(
                 "Topic {} has a partition {index} already. Use another partitionId, or change this partition with /add_replica and /remove_replica.",
+                topic.name()
+            );
+            return Err(Refusal::new(ResponseError::InvalidPartitions, text));
+        }
+        let next_index = topic.next_partition_index();
+        if index > next_index && ctx.image.brokers().any(|it| !ctx.image.is_sessionless(it.id)) {
+            let text = format!(
+                "Partition {index} would leave a gap in the partition ids of topic {}, and Kafka's tools and clients fail on such a topic. Add partition {next_index} first.",
                 topic.name()
             );
             return Err(Refusal::new(ResponseError::InvalidPartitions, text));

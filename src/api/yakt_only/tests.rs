@@ -186,7 +186,7 @@ fn partitions_of_a_sessionless_broker_follow_its_status() {
     assert_eq!(topic.partition_count(), 0);
     let partition = CreateOnePartition {
         topic_id: topic.id(),
-        index: 4,
+        index: 0,
         replicas: vec![7],
         isr: vec![],
         leader: None,
@@ -194,7 +194,7 @@ fn partitions_of_a_sessionless_broker_follow_its_status() {
     apply_request(&mut fixture, YaktRequest::CreatePartition(partition));
     let leader = |fixture: &TestCluster| {
         let topic = fixture.image.topic_by_name("t").expect("it is there");
-        topic.partition(4).expect("it is there").leader().map(|id| id.0)
+        topic.partition(0).expect("it is there").leader().map(|id| id.0)
     };
     assert_eq!(leader(&fixture), Some(7));
     let update = |status| {
@@ -222,6 +222,39 @@ fn partitions_of_a_sessionless_broker_follow_its_status() {
         apply_request(&mut fixture, YaktRequest::RegisterBroker(register_request(7)));
     assert_eq!(written_records.len(), 2, "it leads again what waited for it: {written_records:?}");
     assert_eq!(leader(&fixture), Some(7));
+}
+
+#[test]
+fn new_gap_is_refused_while_a_kafka_broker_is_registered() {
+    let mut fixture = TestCluster::new();
+    apply_request(&mut fixture, YaktRequest::RegisterBroker(register_request(7)));
+    apply_request(
+        &mut fixture,
+        YaktRequest::CreateTopic(CreateEmptyTopic { name: "t".to_owned() }),
+    );
+    let topic_id = fixture.image.topic_by_name("t").unwrap().id();
+    let create = |index| {
+        let (replicas, isr) = (vec![7], vec![]);
+        YaktRequest::CreatePartition(CreateOnePartition {
+            topic_id,
+            index,
+            replicas,
+            isr,
+            leader: None,
+        })
+    };
+    apply_request(&mut fixture, create(2));
+
+    let fixture = fixture.with_brokers(1);
+    assert_rejected(&fixture, create(4), ResponseError::InvalidPartitions);
+    let mut fixture = fixture.with_fenced_brokers(&[1]);
+    let refusal =
+        create(9).decide(&fixture.decision_context(0)).expect_err("a fenced broker counts");
+    assert!(refusal.text.ends_with("Add partition 3 first."), "{refusal}");
+    for index in [1, 3, 0, 4] {
+        apply_request(&mut fixture, create(index));
+    }
+    assert_eq!(fixture.image.incomplete_topic_count(), 0);
 }
 
 #[test]
