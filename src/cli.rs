@@ -24,6 +24,7 @@ mod moves;
 mod observe;
 mod elect;
 mod policy;
+mod marks_confirmation;
 mod migrate_in_place;
 mod admit_diverged_broker;
 mod nonblocking_stderr;
@@ -192,6 +193,8 @@ enum Command {
     /// For start scripts, such as that of the image for Strimzi. Run it on every controller instead of the old one, and
     /// start the new one when it succeeds. It waits for all of controller.quorum.voters, and can be interrupted and
     /// repeated at any moment. On a directory that is migrated already, it succeeds at once.
+    ///
+    /// Exit status: 0 migrated, 2 not migrated because of marked partitions, so start YAKt again, 1 error.
     MigrateInPlace(migrate_in_place::MigrateInPlaceArgs),
     /// Recover from the permanent loss of a majority of the controllers: this node becomes the only one.
     ///
@@ -385,7 +388,7 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::TakeOver(args)) => take_over::run_take_over(&args)?,
         Some(Command::BrokerOnly(args)) => remove_controller_role::run_broker_only(&args)?,
         Some(Command::HandBack(args)) => hand_back::migrate_to_kafka(&args)?,
-        Some(Command::MigrateInPlace(args)) => migrate_in_place::migrate_in_place(&args)?,
+        Some(Command::MigrateInPlace(args)) => return migrate_in_place::migrate_in_place(&args),
         Some(Command::LetGo(args)) => admit_diverged_broker::admit_broker(&args)?,
         Some(Command::Strays(args)) => strays::run_strays(&args)?,
         Some(Command::Recover(args)) => recover::run_recover(&args)?,

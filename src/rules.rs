@@ -44,6 +44,7 @@ pub mod partition_change;
 pub mod leader_eligibility;
 pub(crate) mod offline_partitions;
 pub(crate) mod marked_partitions;
+pub(crate) mod confirmation_code;
 pub mod replica_logs;
 pub mod block_registration_on_divergence;
 pub mod leader_soft_state;

@@ -25,8 +25,12 @@ if [ -n "$MIGRATE_CONTROLLERS_TO" ]; then
   # This is the first process of the container: without a handler it would ignore SIGTERM. Its end ends all others.
   trap 'exit 143' TERM
   "$yakt" migrate-in-place /tmp/strimzi.properties --to "$MIGRATE_CONTROLLERS_TO" --cluster-id="$cluster_id" &
-  wait $!
-  if [ "$MIGRATE_CONTROLLERS_TO" = kafka ]; then
+  status=0
+  wait $! || status=$?
+  # With status 2 the migration to Kafka is given up because of marked partitions, which only a YAKt leader can end.
+  if [ $status != 0 ] && [ $status != 2 ]; then
+    exit $status
+  elif [ $status = 0 ] && [ "$MIGRATE_CONTROLLERS_TO" = kafka ]; then
     rm $state
     exec "$home/strimzi_kafka_run.sh" "$@"
   fi

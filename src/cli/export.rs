@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::hand_back::SCRAM_WARNING;
+use super::marks_confirmation::MarksConfirmation;
 use super::{NodeFile, block_on_multi_thread, load_settings, print_line, print_to_stderr};
 use crate::admin::inspect;
 
@@ -21,6 +22,8 @@ pub(super) struct ExportArgs {
     /// Output directory; created if missing.
     #[arg(short, long, value_name = "DIR")]
     output: PathBuf,
+    #[command(flatten)]
+    confirmation: MarksConfirmation,
 }
 
 #[derive(Debug, Args)]
@@ -52,9 +55,10 @@ pub(super) fn run_export(args: &ExportArgs) -> anyhow::Result<()> {
         ExportChoice { .. } => inspect::Export::Snapshot,
     };
     let warn = |warning: &str| print_to_stderr(&format!("Warning: {warning}."));
-    for file in
-        block_on_multi_thread(inspect::export_with_warnings(&settings, kind, &args.output, &warn))??
-    {
+    let code = args.confirmation.code();
+    let export =
+        inspect::export_with_warnings(&settings, kind, &args.output, code.as_deref(), &warn);
+    for file in block_on_multi_thread(export)?? {
         print_line(&file.display().to_string())?;
     }
     Ok(())

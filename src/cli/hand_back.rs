@@ -7,6 +7,7 @@ use clap::Args;
 
 use super::cluster_args::ClusterArgs;
 use super::list_entries::parse_number_entry;
+use super::marks_confirmation::MarksConfirmation;
 use super::{block_on, print_line, print_to_stderr};
 use crate::admin::migration;
 use crate::api::yakt_only::NewController;
@@ -28,6 +29,8 @@ pub(super) struct HandBackArgs {
     /// Migrate. Without this option, only the state of the controllers is shown.
     #[arg(short, long)]
     yes: bool,
+    #[command(flatten)]
+    confirmation: MarksConfirmation,
 }
 
 /// Shows the followers and what prevents the transfer, and transfers the quorum with `--yes`.
@@ -37,15 +40,21 @@ pub(super) fn migrate_to_kafka(args: &HandBackArgs) -> anyhow::Result<()> {
         print_to_stderr(SCRAM_WARNING);
     }
     block_on(async {
-        let mut response =
-            migration::migrate_to_kafka(&controllers, args.to.clone(), false).await?;
-        // After the transfer, YAKt has no active controller that could answer this.
+        let code = args.confirmation.code();
+        let request = |is_agreed| {
+            migration::migrate_to_kafka(&controllers, args.to.clone(), is_agreed, code.clone())
+        };
+        let mut response = request(false).await?;
+        let mut marks_obstacle = None;
+        // The leader checks the marks again in the transfer, unless it runs 0.7.0 or an older release.
         if let Some(warning) = migration::marked_partitions_warning(&controllers).await {
-            print_to_stderr(&format!("Warning: {warning}."));
+            print_to_stderr(&format!("Warning: {}.", warning.text));
+            marks_obstacle = warning.obstacle(code.as_deref());
         }
-        if args.yes {
-            response = migration::migrate_to_kafka(&controllers, args.to.clone(), true).await?;
+        if args.yes && marks_obstacle.is_none() {
+            response = request(true).await?;
         }
+        response.obstacles.extend(marks_obstacle);
         print_line(&format_controllers(&response.successors))?;
         if response.has_topic_policy {
             print_to_stderr(&format!("Warning: {MIGRATION_WARNING}."));

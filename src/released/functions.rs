@@ -81,7 +81,7 @@ pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
 /// Writes Kafka's files from the store of a stopped node into `output`, and returns their paths. An existing
 /// file is an error.
 pub async fn export(settings: &Settings, kind: Export, output: &Path) -> Result<Vec<PathBuf>> {
-    export_with_warnings(settings, kind, output, &|_| {}).await
+    export_with_warnings(settings, kind, output, None, &|_| {}).await
 }
 
 impl Metrics {

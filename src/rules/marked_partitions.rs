@@ -5,14 +5,20 @@
 //! ends a mark when it reports the directory again: at its start, and after any record with the directories of the
 //! partition, such as that of a reassignment (`TopicDelta.localChanges`, 4.4.0). So the steps first stop such a broker.
 //! `compat/cases/hand-back-outage` performs the printed steps.
+//!
+//! A migration with marks needs the operator's confirmation. Its code is the same on every node that has the same marks.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::xxh3_64;
 
+use super::confirmation_code::confirmation_code;
 use crate::image::partition_marks::{LastKnownElr, contains_replaced_directory};
 use crate::image::{Image, PartitionView};
 
+/// The default of `--confirm`, for start scripts.
+pub(crate) const CONFIRMATION_VARIABLE: &str = "YAKT_CONFIRM_MARKS";
 /// Most partitions that are named for one broker. The steps need only the brokers.
 const NAMED_PER_BROKER_MAX: usize = 50;
 
@@ -22,7 +28,7 @@ const DEFERRED_ELECTIONS: &str =
     "They do not elect these last leaders, because the last known ELR has a second broker:";
 const STEPS: &str = "\
 If you can postpone the migration, follow `yakt status` until these partitions have leaders and all replicas in sync.
-Otherwise do this after the migration:
+Otherwise confirm it, and do this after the migration:
   1. Stop each broker whose marked replicas may have lost their records, as with a new disk. A running broker can end a \
 mark, and Kafka could then elect the empty replica.
   2. Restart the other brokers with marked replicas, and start all remaining brokers of these partitions.
@@ -41,6 +47,19 @@ pub(crate) struct MarkedPartitions {
     replaced_directories: BTreeMap<i32, PartitionNames>,
     /// By the last leader, where the election of another replica is deferred.
     deferred_elections: BTreeMap<i32, PartitionNames>,
+    /// The sum of the hashes of all marks, because nodes store their partitions in different orders. A leader of 0.7.0
+    /// sends none.
+    #[serde(default)]
+    checksum: Option<u64>,
+}
+
+/// What the operator has to confirm before a migration to Kafka's controllers.
+#[derive(Debug)]
+pub(crate) struct MarksWarning {
+    /// The warning, without its last period.
+    pub(crate) text: String,
+    /// The code that confirms exactly this warning.
+    pub(crate) code: String,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -53,24 +72,38 @@ impl MarkedPartitions {
     /// It reads every partition. One that has come back from Kafka's controllers can be in sync, and still be marked.
     pub(crate) fn of(image: &Image) -> Self {
         let mut marked = Self::default();
+        let mut checksum = 0_u64;
         for view in image.partitions() {
+            let mut replaced_brokers = Vec::new();
             if contains_replaced_directory(&view.directories()) {
-                for broker in view.replicas().iter().filter(|id| view.has_replaced_directory(**id))
-                {
-                    marked.replaced_directories.entry(broker.0).or_default().add(view);
-                }
+                replaced_brokers.extend(
+                    view.replicas()
+                        .iter()
+                        .filter(|id| view.has_replaced_directory(**id))
+                        .map(|id| id.0),
+                );
             }
-            if let Some(LastKnownElr { last_leader, deferred: Some(_) }) =
-                LastKnownElr::from_list(&view.last_known_elr())
-            {
-                marked.deferred_elections.entry(last_leader.0).or_default().add(view);
+            let deferral = LastKnownElr::from_list(&view.last_known_elr())
+                .and_then(|elr| Some((elr.last_leader.0, elr.deferred?.0)));
+            if replaced_brokers.is_empty() && deferral.is_none() {
+                continue;
             }
+            for broker in &replaced_brokers {
+                marked.replaced_directories.entry(*broker).or_default().add(view);
+            }
+            if let Some((last_leader, _)) = deferral {
+                marked.deferred_elections.entry(last_leader).or_default().add(view);
+            }
+            // With the leader epoch, a code that stays in a variable does not confirm the same marks of a later outage.
+            let partition = (view.topic_id(), view.index(), view.leader_epoch());
+            let text = format!("{partition:?} {replaced_brokers:?} {deferral:?}");
+            checksum = checksum.wrapping_add(xxh3_64(text.as_bytes()));
         }
-        marked
+        Self { checksum: Some(checksum), ..marked }
     }
 
-    /// The warning of a command that migrates to Kafka, without its last period. `None` if no partition is marked.
-    pub(crate) fn migration_warning(&self) -> Option<String> {
+    /// The warning of a command that migrates to Kafka. `None` if no partition is marked.
+    pub(crate) fn migration_warning(&self) -> Option<MarksWarning> {
         let mut lines = Vec::new();
         for (heading, brokers) in [
             (REPLACED_DIRECTORIES, &self.replaced_directories),
@@ -85,9 +118,27 @@ impl MarkedPartitions {
         if lines.is_empty() {
             return None;
         }
-        Some(format!(
+        let text = format!(
             "some partitions have not recovered from an outage, and can stay offline with Kafka's controllers.\n{}\n{STEPS}",
             lines.join("\n")
+        );
+        let plan = self.checksum.map_or_else(|| text.clone(), |checksum| checksum.to_string());
+        Some(MarksWarning { code: confirmation_code(&plan), text })
+    }
+}
+
+impl MarksWarning {
+    /// Why the migration stops, unless `confirmation` is the code. The sentence ends with the code.
+    pub(crate) fn obstacle(&self, confirmation: Option<&str>) -> Option<String> {
+        let cause = match confirmation {
+            Some(code) if code == self.code => return None,
+            Some(_) => "the code does not match the current marked partitions",
+            None => "marked partitions are left to Kafka's controllers only after a confirmation",
+        };
+        Some(format!(
+            "{cause}. To migrate in spite of the warning, set {CONFIRMATION_VARIABLE}={0}, or repeat the command with \
+             --confirm {0}",
+            self.code
         ))
     }
 }
@@ -111,13 +162,15 @@ impl PartitionNames {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
     use crate::ids::directory;
     use crate::records::PartitionChangeRecord;
     use crate::rules::test_cluster::{TestCluster, broker_ids, directory_id, topic_id};
 
-    /// The lines of the warning before its steps. Each partition has its marked brokers and its last known ELR.
-    fn listed_lines(partitions: &[(&[i32], &[i32])]) -> Option<Vec<String>> {
+    /// Each partition has its marked brokers and its last known ELR.
+    fn marked_cluster(partitions: &[(&[i32], &[i32])]) -> TestCluster {
         let replicas = [3, 1, 2];
         let assignments = vec![&replicas[..]; partitions.len()];
         let mut cluster = TestCluster::new().with_brokers(3).with_topic("a", &assignments);
@@ -132,8 +185,61 @@ mod tests {
                 ..PartitionChangeRecord::default()
             }]);
         }
-        let warning = MarkedPartitions::of(&cluster.image).migration_warning()?;
-        Some(warning.strip_suffix(STEPS).unwrap().lines().skip(1).map(str::to_owned).collect())
+        cluster
+    }
+
+    fn warning(cluster: &TestCluster) -> Option<MarksWarning> {
+        MarkedPartitions::of(&cluster.image).migration_warning()
+    }
+
+    /// The lines of the warning before its steps.
+    fn listed_lines(partitions: &[(&[i32], &[i32])]) -> Option<Vec<String>> {
+        let text = warning(&marked_cluster(partitions))?.text;
+        Some(text.strip_suffix(STEPS).unwrap().lines().skip(1).map(str::to_owned).collect())
+    }
+
+    #[test]
+    fn code_changes_with_each_mark_also_if_it_is_not_listed() {
+        let code = |last_partitions: [(&[i32], &[i32]); 2]| {
+            let mut partitions = vec![(&[1][..], &[1, 2][..]); NAMED_PER_BROKER_MAX];
+            partitions.extend(last_partitions);
+            warning(&marked_cluster(&partitions)).unwrap().code
+        };
+        let codes = BTreeSet::from([
+            code([(&[], &[]), (&[], &[])]),
+            code([(&[1], &[]), (&[], &[])]),
+            code([(&[], &[]), (&[1], &[])]),
+            code([(&[], &[]), (&[2], &[])]),
+            code([(&[], &[]), (&[], &[1, 2])]),
+            code([(&[], &[]), (&[], &[1, 3])]),
+        ]);
+        assert_eq!(codes.len(), 6);
+    }
+
+    #[test]
+    fn code_outlasts_other_changes_but_not_a_new_leader() {
+        let cluster = marked_cluster(&[(&[1], &[]), (&[], &[])]);
+        let code = warning(&cluster).unwrap().code;
+        let mut cluster = cluster.with_topic("b", &[&[1]]);
+        for (partition_id, is_confirmed) in [(1, true), (0, false)] {
+            cluster.write_records([PartitionChangeRecord {
+                topic_id: topic_id("a"),
+                partition_id,
+                leader: 2,
+                ..PartitionChangeRecord::default()
+            }]);
+            assert_eq!(warning(&cluster).unwrap().obstacle(Some(&code)).is_none(), is_confirmed);
+        }
+    }
+
+    #[test]
+    fn report_without_a_checksum_has_the_code_of_its_list() {
+        let code = |broker| {
+            let marked = MarkedPartitions::of(&marked_cluster(&[(&[broker], &[])]).image);
+            MarkedPartitions { checksum: None, ..marked }.migration_warning().unwrap().code
+        };
+        assert_eq!(code(1), code(1));
+        assert_ne!(code(1), code(2));
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Elections after a power loss, with a real node and stand-ins that answer the requests for their logs.
 
+mod migrations;
+
 use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,7 +13,6 @@ use kafka_protocol::messages::{
     AlterPartitionRequest, AssignReplicasToDirsRequest, ElectLeadersRequest, MetadataRequest,
     alter_partition_request,
 };
-use testkit::broker::{BrokerIdentity, heartbeat_request, register};
 use testkit::cluster::Environment;
 use testkit::http::http_get;
 use testkit::outage::{Outage, PARTITIONS_PER_TOPIC};
@@ -95,53 +96,6 @@ async fn new_disk_is_not_elected_after_a_restart_of_the_controller() {
         match leader {
             Some(leader) => assert_eq!(outage.wait_for_leaders().await.unwrap(), leader),
             None => assert_stays_offline(&outage).await,
-        }
-    }
-}
-
-/// `compat/cases/hand-back-outage` performs the steps of the warning with Apache's controller.
-#[tokio::test]
-async fn every_migration_to_kafka_names_the_marked_partitions() {
-    let env = environment();
-    let properties = "min.insync.replicas=2\nyakt.moves.sizes=false\n";
-    let mut outage = Outage::begin(&env, 1, properties).await.unwrap();
-    let node = &outage.cluster.nodes[0];
-    let (address, file, directory) =
-        (node.address.clone(), node.properties_path(), node.directory.clone());
-    let run = |args: &[&str]| {
-        let output = crate::binary::yakt_command(&directory, args).output().unwrap();
-        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
-    };
-    let hand_back = ["hand-back", &address, "--to", "4001"];
-    let output = run(&hand_back);
-    assert!(output.contains("does not follow") && !output.contains("Warning"), "{output}");
-
-    // Broker 2 stays in the ELR, because it returns after a clean shutdown. Its directory has a new id.
-    let mut client = outage.cluster.connect().await.unwrap();
-    let broker = &mut outage.brokers[1];
-    broker.directory = Uuid::from_u128(7_777);
-    let identity =
-        BrokerIdentity { directory: broker.directory, ..BrokerIdentity::random(2, broker.port) };
-    let request = identity
-        .registration_request(&outage.cluster.id, client.versions().supported_features())
-        .with_previous_broker_epoch(broker.epoch);
-    broker.epoch = register(&mut client, &request).await.unwrap();
-    client.call_api(&heartbeat_request(2, broker.epoch)).await.unwrap();
-    report_directory(&mut outage, 2).await;
-
-    let mut outputs = vec![run(&hand_back), run(&[&hand_back[..], &["--yes"]].concat())];
-    outage.cluster.nodes[0].kill();
-    let (file, id) = (file.to_str().unwrap(), outage.cluster.id.as_str());
-    outputs.push(run(&["export", "-c", file, "--controllers", "4001@c1:9093", "-o", "back"]));
-    outputs.push(run(&["migrate-in-place", file, "--cluster-id", id, "--to", "kafka"]));
-    let names = Vec::from_iter((0..50).map(|index| format!("t0-{index}"))).join(", ");
-    for output in outputs {
-        for part in [
-            format!("marked as changed:\n  broker 2: {names} and 50 more\nThey"),
-            format!("has a second broker:\n  broker 3: {names} and 50 more\nIf"),
-            "4. Start the brokers of step 1".to_owned(),
-        ] {
-            assert!(output.contains(&part), "{output}");
         }
     }
 }

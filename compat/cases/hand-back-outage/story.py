@@ -1,5 +1,5 @@
 """Broker 1 returns with a new directory id and without two of its logs, while brokers 2 and 3 are down. Then the cluster
-migrates to Apache's controller, once with `yakt hand-back` and once with `yakt export`.
+migrates to Apache's controller, once with `yakt hand-back` and once with `yakt export`. Both need the code of the marks.
 
 | topic | replicas | who has all records | what Apache's controller needs |
 |---|---|---|---|
@@ -61,6 +61,31 @@ class OutageCluster(MigrationCluster):
 
     def plan(self) -> str:
         return run_yakt("hand-back", self.at_controllers, "--to", "4001").stderr
+
+    def check_refused(self, *words: str) -> None:
+        done = run_yakt(*words)
+        assert done.returncode == 1 and "only after a confirmation" in done.stderr, done.stderr
+        say("without the code, it is refused")
+
+    def hand_back_with_code(self) -> None:
+        plan = self.plan()
+        show_partitions(plan)
+        self.hand_back((4001,), "--confirm", plan.split()[-1])
+
+    def transfer_quorum(self, *words: str) -> None:
+        """Nothing but the marks prevents the migration now."""
+        self.check_refused(*words[: words.index("--confirm")], "--yes")
+        super().transfer_quorum(*words)
+
+    def export_with_code(self) -> None:
+        code = self.plan().split()[-1]
+        self.controllers[CONTROLLER].terminate()
+        output = os.path.join(self.folder, "refused")
+        self.check_refused("export", "-c", self.file, "--controllers", f"{CONTROLLER}@{self.at_controllers}", "-o", output)
+        assert not os.path.exists(output)
+        self.controllers[CONTROLLER].start()
+        self.wait_for_leader()
+        self.to_apache("--confirm", code)
 
     def produce(self, *topics: str) -> None:
         for topic in topics:
@@ -141,10 +166,9 @@ def main() -> None:
         with OutageCluster(command, 1, 3) as cluster:
             cluster.begin_outage()
             if command == "export":
-                cluster.to_apache()
+                cluster.export_with_code()
             else:
-                show_partitions(cluster.plan())
-                cluster.hand_back((4001,))
+                cluster.hand_back_with_code()
             cluster.follow_steps()
 
 

@@ -26,15 +26,25 @@ pub enum Export {
     Controllers(String, Vec<PathBuf>),
 }
 
-/// Works like `export`. `warn` gets the consequences that the operator may not expect.
+/// Works like `export`. `warn` gets the consequences that the operator may not expect. The directories of
+/// controllers get marked partitions only with their code as `confirmed_marks`.
 pub async fn export_with_warnings(
     settings: &Settings,
     kind: Export,
     output: &Path,
+    confirmed_marks: Option<&str>,
     warn: &(dyn Fn(&str) + Sync),
 ) -> Result<Vec<PathBuf>> {
     if let Export::Controllers(controllers, from) = &kind {
-        return to_kafka::write_directories(settings, from, controllers, output, warn).await;
+        return to_kafka::write_directories(
+            settings,
+            from,
+            controllers,
+            output,
+            confirmed_marks,
+            warn,
+        )
+        .await;
     }
     let _lock = stopped_node::lock_directory(settings)?;
     let store = OfflineStore::open(settings, Arc::new(SystemClock::new())).await?;

@@ -6,6 +6,7 @@
 
 pub mod stages;
 pub mod next_step;
+pub mod objection;
 pub mod peer_protocol;
 pub(super) mod migration_directory;
 
@@ -40,6 +41,7 @@ use crate::sockets::BoundPort;
 use crate::time_and_random::{Clock, SystemClock};
 use migration_directory::{MigrationDirectory, check_is_not_sealed};
 use next_step::{MigrationStep, next_step};
+use objection::Objection;
 use peer_protocol::ReportServer;
 use stages::{LogEnd, MigrationStage, MigrationTarget, PeerState, VoterReport};
 
@@ -47,22 +49,37 @@ use stages::{LogEnd, MigrationStage, MigrationTarget, PeerState, VoterReport};
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Minimum interval between two messages on what this voter waits for.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// A majority that gives up waits this long for the other voters, which may be starting. One that comes later, and whose
+/// log has no marks, waits as if it were the first one.
+const GIVE_UP_DELAY: Duration = Duration::from_secs(10);
+
+/// How a migration in place has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InPlaceOutcome {
+    /// The controller of the target may start.
+    Migrated,
+    /// Marked partitions are not confirmed. The directory is unchanged, and YAKt has to run again.
+    GivenUp,
+}
 
 /// The migration of this voter.
 struct Migration<'a> {
     settings: Arc<Settings>,
     security: ConnectionSecurity,
     directory: MigrationDirectory,
+    confirmed_marks: Option<&'a str>,
     on_progress: &'a dyn Fn(&str),
 }
 
-/// Returns when the controller of `target` may start on the directory of these settings: at once if the directory is
-/// converted already. `settings.cluster_id` must be set. `on_progress` gets messages for the operator.
+/// Returns when a controller may start on the directory of these settings: at once if the directory is converted already.
+/// `settings.cluster_id` must be set. `confirmed_marks` is the code of the marked partitions that Kafka may get.
+/// `on_progress` gets messages for the operator.
 pub async fn migrate_in_place(
     settings: Settings,
     target: MigrationTarget,
+    confirmed_marks: Option<&str>,
     on_progress: &dyn Fn(&str),
-) -> Result<()> {
+) -> Result<InPlaceOutcome> {
     let path = settings.metadata_log_dir.clone();
     check_is_not_sealed(&path, Some(target))?;
     if let Some(meta) = MetaProperties::read(&path)? {
@@ -70,19 +87,26 @@ pub async fn migrate_in_place(
     }
     let security = ConnectionSecurity::load(&settings)?;
     let directory = MigrationDirectory { path, target };
-    let migration = Migration { settings: Arc::new(settings), security, directory, on_progress };
+    let migration = Migration {
+        settings: Arc::new(settings),
+        security,
+        directory,
+        confirmed_marks,
+        on_progress,
+    };
     let (name, port) = migration.bind_listener().await?;
     {
         let _lock = LockedDirectory::take(&migration.directory.path)?;
         if migration.finish_file_swap()? {
-            return Ok(());
+            return Ok(InPlaceOutcome::Migrated);
         }
         if migration.directory.stage() != MigrationStage::Stopped {
             // The seal is two files.
             migration.directory.block_controller_start()?;
         } else if migration.is_converted()? {
             on_progress(&format!("This controller is migrated to {target} already."));
-            return migration.directory.remove_leftovers();
+            migration.directory.remove_leftovers()?;
+            return Ok(InPlaceOutcome::Migrated);
         }
     }
     let (report, report_rx) = watch::channel(Box::pin(migration.prepare_conversion()).await?);
@@ -96,10 +120,18 @@ pub async fn migrate_in_place(
     let server = tokio::spawn(server.serve(port.listen()?));
     let selection = Box::pin(migration.wait_for_selected_log(&report)).await;
     server.abort();
-    selection?;
-    migration.directory.block_controller_start()?;
-    migration.directory.commit_file_swap()?;
-    migration.finish_file_swap().map(drop)
+    let outcome = selection?;
+    if outcome == InPlaceOutcome::GivenUp {
+        migration.directory.remove_leftovers()?;
+        on_progress(
+            "The migration is given up, and nothing has changed. YAKt has to run again, because marks end only under a leader.",
+        );
+    } else {
+        migration.directory.block_controller_start()?;
+        migration.directory.commit_file_swap()?;
+        migration.finish_file_swap()?;
+    }
+    Ok(outcome)
 }
 
 impl Migration<'_> {
@@ -150,11 +182,15 @@ impl Migration<'_> {
     async fn prepare_conversion(&self) -> Result<VoterReport> {
         let target = self.directory.target;
         let stage = self.directory.stage();
+        let is_first_attempt = !self.directory.has_earlier_attempt();
         let new_dir = self.directory.create_new_folder()?;
+        let mut marks_obstacle = None;
         let log = match target {
             _ if stage == MigrationStage::Exported => Ok(None),
             MigrationTarget::Yakt if self.has_kafka_log()? => self.import_kafka_log(&new_dir).await,
-            MigrationTarget::Kafka if self.has_yakt_log()? => self.export_yakt_log(&new_dir).await,
+            MigrationTarget::Kafka if self.has_yakt_log()? => {
+                self.export_yakt_log(&new_dir, &mut marks_obstacle).await
+            }
             _ => Ok(None),
         };
         if log.is_err() && stage == MigrationStage::Stopped {
@@ -163,12 +199,15 @@ impl Migration<'_> {
         let log = log?;
         let id = self.settings.node_id.0;
         let path = self.directory.path.display();
-        (self.on_progress)(&match (stage, log) {
-            (MigrationStage::Stopped, Some(LogEnd { epoch, end_offset, .. })) => format!(
+        let marks_obstacle = marks_obstacle.filter(|_| stage == MigrationStage::Stopped);
+        let objection = marks_obstacle.as_ref().map(|_| Objection::of_voter(id, is_first_attempt));
+        (self.on_progress)(&match (stage, log, marks_obstacle) {
+            (.., Some(obstacle)) => format!("Controller {id} does not migrate: {obstacle}"),
+            (MigrationStage::Stopped, Some(LogEnd { epoch, end_offset, .. }), _) => format!(
                 "Controller {id} is ready for the migration to {target}: its log ends at offset {end_offset}, epoch \
                  {epoch}. Restart all other controllers with the same command."
             ),
-            (MigrationStage::Stopped, None) => format!(
+            (MigrationStage::Stopped, None, _) => format!(
                 "Warning: {path} has no metadata log. If the other controllers lose theirs at a restart, too, do not \
                  restart them: the cluster's metadata would be lost."
             ),
@@ -176,7 +215,7 @@ impl Migration<'_> {
         });
         let cluster_id = self.settings.cluster_id.clone();
         let voters = self.voter_ids();
-        Ok(VoterReport { cluster_id, node_id: id, voters, target, stage, log })
+        Ok(VoterReport { cluster_id, node_id: id, voters, target, stage, log, objection })
     }
 
     /// Writes a YAKt directory from Kafka's log.
@@ -204,8 +243,12 @@ impl Migration<'_> {
         Ok(Some(LogEnd { epoch: end.epoch, end_offset: end.end_offset, known_epoch }))
     }
 
-    /// Writes a Kafka directory from YAKt's log.
-    async fn export_yakt_log(&self, new_dir: &Path) -> Result<Option<LogEnd>> {
+    /// Writes a Kafka directory from YAKt's log. It does so in spite of a `marks_obstacle`, which a seal would overrule.
+    async fn export_yakt_log(
+        &self,
+        new_dir: &Path,
+        marks_obstacle: &mut Option<String>,
+    ) -> Result<Option<LogEnd>> {
         let copy = LogCopy::read(&self.settings, &self.directory.path).await?;
         if let Some(defect) = &copy.flaw {
             bail!("{}: {defect}", copy.directory.display());
@@ -214,9 +257,8 @@ impl Migration<'_> {
             return Ok(None);
         }
         self.check_voters(copy.image(), copy.voters().iter().map(|voter| voter.id).collect())?;
-        for warning in to_kafka::export_warnings(copy.image()) {
-            (self.on_progress)(&format!("Warning: {warning}."));
-        }
+        let warn = |warning: &str| (self.on_progress)(&format!("Warning: {warning}."));
+        *marks_obstacle = to_kafka::check_export(copy.image(), self.confirmed_marks, &warn);
         let epoch = copy.epoch.saturating_add(SKIPPED_EPOCHS);
         to_kafka::write_for_configured_voters(&self.settings, &copy, epoch, new_dir)?;
         let end = copy.end;
@@ -241,17 +283,49 @@ impl Migration<'_> {
         }
     }
 
-    /// Returns when the folder for the new contents has what this voter continues with.
-    async fn wait_for_selected_log(&self, report: &watch::Sender<VoterReport>) -> Result<()> {
+    /// Returns when the folder for the new contents has what this voter continues with, or the migration is given up.
+    async fn wait_for_selected_log(
+        &self,
+        report: &watch::Sender<VoterReport>,
+    ) -> Result<InPlaceOutcome> {
         let mut last_progress_log: Option<(String, Instant)> = None;
+        let mut objection_changed_at = Instant::now();
         loop {
             let peers = self.query_peers().await;
             let step = next_step(&report.borrow(), &peers);
             let reason = match step {
                 MigrationStep::Wait(reason) => reason,
+                MigrationStep::Object(objection) => {
+                    if report.borrow().objection.is_none() {
+                        (self.on_progress)(&format!(
+                            "Controller {} does not migrate: {}. See the output there.",
+                            self.settings.node_id.0,
+                            objection.cause()
+                        ));
+                    }
+                    report.send_modify(|report| report.objection = Some(objection));
+                    objection_changed_at = Instant::now();
+                    continue;
+                }
+                MigrationStep::GiveUpSoon(reason)
+                    if objection_changed_at.elapsed() < GIVE_UP_DELAY =>
+                {
+                    reason
+                }
+                MigrationStep::GiveUp | MigrationStep::GiveUpSoon(_) => {
+                    return Ok(InPlaceOutcome::GivenUp);
+                }
                 MigrationStep::Seal => {
                     self.directory.block_controller_start()?;
-                    report.send_modify(|report| report.stage = MigrationStage::Sealed);
+                    if report.borrow().objection.is_some() {
+                        (self.on_progress)(
+                            "Warning: another controller is sealed already, so the migration finishes with the marked \
+                             partitions. Afterwards follow the steps of the warning about them.",
+                        );
+                    }
+                    report.send_modify(|report| {
+                        (report.stage, report.objection) = (MigrationStage::Sealed, None);
+                    });
                     (self.on_progress)(
                         "All controllers have stopped. The migration cannot be undone any more.",
                     );
@@ -265,10 +339,13 @@ impl Migration<'_> {
                     );
                     continue;
                 }
-                MigrationStep::InstallOwnLog => return Ok(()),
-                MigrationStep::StartEmpty => return self.directory.create_new_folder().map(drop),
+                MigrationStep::InstallOwnLog => return Ok(InPlaceOutcome::Migrated),
+                MigrationStep::StartEmpty => {
+                    self.directory.create_new_folder()?;
+                    return Ok(InPlaceOutcome::Migrated);
+                }
                 MigrationStep::Download(id) => match self.download_export(BrokerId(id)).await {
-                    Ok(()) => return Ok(()),
+                    Ok(()) => return Ok(InPlaceOutcome::Migrated),
                     Err(error) => format!("the download from controller {id} failed: {error:#}"),
                 },
             };

@@ -53,12 +53,13 @@ impl<'a> MigratedCluster<'a> {
 }
 
 /// Writes a directory for each of these controllers, named after its id, and returns the paths. `from`: the
-/// directories of the other voters.
+/// directories of the other voters. Marked partitions need their code as `confirmed_marks`.
 pub(crate) async fn write_directories(
     settings: &Settings,
     from: &[PathBuf],
     controllers: &str,
     output: &Path,
+    confirmed_marks: Option<&str>,
     warn: &(dyn Fn(&str) + Sync),
 ) -> Result<Vec<PathBuf>> {
     let voters = parse_new_voters(settings, controllers).map_err(anyhow::Error::msg);
@@ -72,7 +73,9 @@ pub(crate) async fn write_directories(
             voter.id.0
         );
     }
-    export_warnings(&cluster.published_state.image).iter().for_each(|warning| warn(warning));
+    if let Some(obstacle) = check_export(&cluster.published_state.image, confirmed_marks, warn) {
+        bail!(obstacle);
+    }
     let write = |voter: &Voter| {
         let directory = output.join(voter.id.0.to_string());
         ensure!(!directory.exists(), "{} already exists", directory.display());
@@ -81,17 +84,22 @@ pub(crate) async fn write_directories(
     voters.iter().map(write).collect()
 }
 
-/// What Kafka's controllers will find in this image, and not handle as YAKt does. Each warning lacks its last period.
-pub(super) fn export_warnings(image: &Image) -> Vec<String> {
-    let mut warnings = Vec::new();
+/// Warns of what Kafka's controllers will find in this image, and not handle as YAKt does. Each warning lacks its last
+/// period. Returns the obstacle if partitions are marked, and `confirmed_marks` is not their code.
+pub(super) fn check_export(
+    image: &Image,
+    confirmed_marks: Option<&str>,
+    warn: &dyn Fn(&str),
+) -> Option<String> {
     if !Demotions::of(image).demoted_brokers().is_empty() {
-        warnings.push(EXPORT_WARNING.to_owned());
+        warn(EXPORT_WARNING);
     }
     if policy::has_policy(image) {
-        warnings.push(policy::MIGRATION_WARNING.to_owned());
+        warn(policy::MIGRATION_WARNING);
     }
-    warnings.extend(MarkedPartitions::of(image).migration_warning());
-    warnings
+    let marks = MarkedPartitions::of(image).migration_warning()?;
+    warn(&marks.text);
+    marks.obstacle(confirmed_marks)
 }
 
 /// Writes this node's files for a quorum of `controller.quorum.voters` into `directory`. No controller has been in a

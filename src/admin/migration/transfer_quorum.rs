@@ -12,6 +12,8 @@ use crate::client::end_quorum_epoch;
 use crate::client::kafka_client::BootstrapControllers;
 use crate::controller::marked_partitions_command::FindMarkedPartitions;
 use crate::ids::{BrokerId, Endpoint, Uuid, Voter};
+use crate::rules::confirmation_code::confirmation_code;
+use crate::rules::marked_partitions::MarksWarning;
 
 /// The new Kafka controllers elect a leader within this time, even on busy machines.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
@@ -36,13 +38,14 @@ pub struct MigrationOutcome {
 }
 
 /// Asks the leader what prevents a migration to these controllers, and with `is_agreed` to transfer the
-/// quorum.
+/// quorum. `confirmed_marks`: the code of the marked partitions, if there are any.
 pub async fn migrate_to_kafka(
     controllers: &BootstrapControllers,
     to: Vec<i32>,
-    is_confirmed: bool,
+    is_agreed: bool,
+    confirmed_marks: Option<String>,
 ) -> Result<MigrationOutcome> {
-    let request = YaktRequest::MigrateToKafka(MigrateToKafka { to, is_agreed: is_confirmed });
+    let request = YaktRequest::MigrateToKafka(MigrateToKafka { to, is_agreed, confirmed_marks });
     match send_to_cluster(controllers, &request).await? {
         YaktResponse::MigrationToKafka {
             successors,
@@ -63,17 +66,21 @@ pub async fn migrate_to_kafka(
     }
 }
 
-/// The warning about partitions whose marks Kafka's controllers do not understand, without its last period. A failed
-/// check is a warning too, because an operator must be able to leave any release.
+/// The warning about partitions whose marks Kafka's controllers do not understand. A failed check is a warning with a
+/// code too, because an operator must be able to leave any release. A leader that checks the marks itself does not accept
+/// that code for them.
 pub(crate) async fn marked_partitions_warning(
     controllers: &BootstrapControllers,
-) -> Option<String> {
+) -> Option<MarksWarning> {
     match send_operation(controllers, &FindMarkedPartitions {}).await {
         Ok(marked_partitions) => marked_partitions.migration_warning(),
-        Err(error) => Some(format!(
-            "cannot check for partitions that have not recovered from an outage, so migrate only while `yakt status` \
-             reports a healthy cluster. The check has failed with: {error:#}"
-        )),
+        Err(error) => Some(MarksWarning {
+            text: format!(
+                "cannot check for partitions that have not recovered from an outage, so migrate only while `yakt status` \
+                 reports a healthy cluster. The check has failed with: {error:#}"
+            ),
+            code: confirmation_code("unknown marks"),
+        }),
     }
 }
 

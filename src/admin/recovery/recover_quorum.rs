@@ -17,7 +17,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::admin::log_files::import::{
     ImportedLog, replaced_controller_addresses, write_imported_log,
@@ -33,6 +32,7 @@ use crate::format::meta_properties;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::{BrokerId, Epoch, SKIPPED_EPOCHS, Uuid, Voter};
 use crate::quorum::{self, LeftOutRecords, Quorum};
+use crate::rules::confirmation_code::confirmation_code;
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, SystemClock};
 
@@ -144,7 +144,7 @@ impl RecoveryPlan {
         let copies: Vec<_> = copies.collect();
         let mut text = format!("{copies:?} {} {:?} {:?}", self.chosen, self.voters, self.lacks);
         text.extend(self.left_out().map(|records| format!("{records:?}")));
-        format!("{:08x}", xxh3_64(text.as_bytes()) >> 32)
+        confirmation_code(&text)
     }
 
     /// Makes this node the only controller. Returns the folder that its old files were moved to.

@@ -14,7 +14,8 @@
 //!
 //! So this file checks beforehand everything that could keep the new controllers from leading: their ids, whether they
 //! have the whole log, their directory ids, listeners and supported features, and whether all YAKt nodes run a release
-//! that never takes the quorum back.
+//! that never takes the quorum back. Marked partitions are checked in the decision that transfers the quorum, so none can
+//! appear after the check.
 
 use serde::{Deserialize, Serialize};
 
@@ -23,6 +24,7 @@ use crate::features::gate;
 use crate::ids::{BrokerId, Endpoint, Millis, ReplicaState, Voter};
 use crate::image::ControllerRegistration;
 use crate::rules::maintenance::demotions::Demotions;
+use crate::rules::marked_partitions::MarkedPartitions;
 use crate::rules::stored_features::StoredState;
 use crate::rules::{Decision, DecisionContext, moves, policy};
 
@@ -38,6 +40,9 @@ pub struct MigrateToKafka {
     pub to: Vec<i32>,
     /// Whether to migrate, and not only to run the checks.
     pub is_agreed: bool,
+    /// The code of the marked partitions that the operator leaves to Kafka. Releases up to 0.7.0 neither send nor read it.
+    #[serde(default)]
+    pub confirmed_marks: Option<String>,
 }
 
 /// A new controller.
@@ -66,6 +71,10 @@ impl MigrateToKafka {
                 Err(reason) => obstacles.push(format!("controller {id} {reason}")),
             }
         }
+        // This reads every partition, so a mere check finds the marks beside the event loop.
+        if self.is_agreed && obstacles.is_empty() {
+            obstacles.extend(self.unconfirmed_marks(ctx));
+        }
         let is_done = self.is_agreed && obstacles.is_empty();
         let records = StoredState::of(ctx.image).migration_records();
         let decision = Decision::answer(YaktResponse::MigrationToKafka {
@@ -77,6 +86,16 @@ impl MigrateToKafka {
             ends_demotions: !Demotions::of(ctx.image).demoted_brokers().is_empty(),
         });
         if is_done { Decision { records, new_controllers: voters, ..decision } } else { decision }
+    }
+
+    /// The obstacle has no code, because the operator has not seen these marks, or has a command without `--confirm`.
+    fn unconfirmed_marks(&self, ctx: &DecisionContext<'_>) -> Option<String> {
+        let warning = MarkedPartitions::of(ctx.image).migration_warning()?;
+        warning.obstacle(self.confirmed_marks.as_deref()).map(|_| {
+            "the current marked partitions are not confirmed: run yakt hand-back again to see them and their code, \
+             with the release of the active controller"
+                .to_owned()
+        })
     }
 
     fn general_migration_blockers(&self, ctx: &DecisionContext<'_>) -> Vec<String> {
@@ -195,9 +214,11 @@ impl<'a> ControllerCandidate<'a> {
 mod tests {
     use super::*;
     use crate::features::METADATA_VERSION;
-    use crate::ids::Uuid;
-    use crate::records::{ControllerEndpoint, ControllerFeature, RegisterControllerRecord};
-    use crate::rules::test_cluster::{NODE, TestCluster};
+    use crate::ids::{Uuid, directory};
+    use crate::records::{
+        ControllerEndpoint, ControllerFeature, PartitionChangeRecord, RegisterControllerRecord,
+    };
+    use crate::rules::test_cluster::{NODE, TestCluster, topic_id};
 
     /// A cluster with broker 1 and the observers 41 to 43.
     fn cluster_fixture() -> TestCluster {
@@ -240,14 +261,23 @@ mod tests {
 
     /// The obstacles, and the new voters.
     fn decide(fixture: &TestCluster, to: &[i32], is_agreed: bool) -> (Vec<String>, Vec<Voter>) {
-        let decision =
-            MigrateToKafka { to: to.to_vec(), is_agreed }.decide(&fixture.decision_context(0));
+        decide_request(
+            fixture,
+            &MigrateToKafka { to: to.to_vec(), is_agreed, confirmed_marks: None },
+        )
+    }
+
+    fn decide_request(
+        fixture: &TestCluster,
+        request: &MigrateToKafka,
+    ) -> (Vec<String>, Vec<Voter>) {
+        let decision = request.decide(&fixture.decision_context(0));
         let YaktResponse::MigrationToKafka { successors, obstacles, is_done, .. } =
             decision.response
         else {
             panic!("it answers something else")
         };
-        assert_eq!(successors.len(), to.len());
+        assert_eq!(successors.len(), request.to.len());
         assert_eq!(is_done, !decision.new_controllers.is_empty());
         assert!(decision.records.is_empty());
         (obstacles, decision.new_controllers)
@@ -265,12 +295,40 @@ mod tests {
     }
 
     #[test]
+    fn leader_transfers_only_the_marks_that_are_confirmed() {
+        let mut fixture = cluster_fixture().with_topic("a", &[&[1], &[1]]);
+        let mark = |fixture: &mut TestCluster, partition_id| {
+            fixture.write_records([PartitionChangeRecord {
+                topic_id: topic_id("a"),
+                partition_id,
+                directories: Some(vec![directory::REPLACED]),
+                ..PartitionChangeRecord::default()
+            }]);
+            MarkedPartitions::of(&fixture.image).migration_warning().unwrap().code
+        };
+        let is_transferred = |fixture: &TestCluster, code: Option<&str>| {
+            let confirmed_marks = code.map(str::to_owned);
+            let request = MigrateToKafka { to: vec![41], is_agreed: true, confirmed_marks };
+            let (obstacles, voters) = decide_request(fixture, &request);
+            assert_eq!(obstacles.concat().contains("are not confirmed"), voters.is_empty());
+            !voters.is_empty()
+        };
+        assert!(is_transferred(&fixture, Some("0000abcd")), "the marks of this code have ended");
+        let first_code = mark(&mut fixture, 0);
+        assert!(!is_transferred(&fixture, None));
+        assert!(is_transferred(&fixture, Some(&first_code)));
+        let second_code = mark(&mut fixture, 1);
+        assert!(!is_transferred(&fixture, Some(&first_code)));
+        assert!(is_transferred(&fixture, Some(&second_code)));
+    }
+
+    #[test]
     fn the_migration_ends_all_demotions() {
         let cluster = crate::ids::ConfigResource::cluster;
         let fixture = cluster_fixture().with_config(cluster(), "yakt.demoted.1", "true");
         let mut fixture = fixture.with_config(cluster(), "yakt.demoted.2", "returning");
-        let decision =
-            MigrateToKafka { to: vec![41], is_agreed: true }.decide(&fixture.decision_context(0));
+        let decision = MigrateToKafka { to: vec![41], is_agreed: true, confirmed_marks: None }
+            .decide(&fixture.decision_context(0));
         let response = fixture.apply_decision(decision);
         assert!(matches!(response, YaktResponse::MigrationToKafka { ends_demotions: true, .. }));
         assert!(Demotions::of(&fixture.image).brokers().is_empty());

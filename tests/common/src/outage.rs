@@ -32,6 +32,7 @@ use uuid::Uuid;
 use crate::broker::{BrokerIdentity, heartbeat_request, register};
 use crate::client::{Client, check_error_code};
 use crate::cluster::{Cluster, Environment, Subject};
+use crate::controller::Controller;
 use crate::http::http_get;
 
 /// The partitions of each topic. The topics are named `t0`, `t1`, and so on.
@@ -74,8 +75,18 @@ type LogEnd = (i32, i64);
 impl<'a> Outage<'a> {
     /// Creates the topics on all three brokers, fences the brokers in the order of their ids, and restarts the controller.
     pub async fn begin(env: &'a Environment, topics: i32, properties: &str) -> Result<Self> {
+        Self::begin_with_voters(env, 1, topics, properties).await
+    }
+
+    /// Works like `begin`, with so many controllers.
+    pub async fn begin_with_voters(
+        env: &'a Environment,
+        voters: usize,
+        topics: i32,
+        properties: &str,
+    ) -> Result<Self> {
         let properties = format!("{PROPERTIES}{properties}");
-        let cluster = Cluster::start(env, Subject::Yakt, 1, &properties).await?;
+        let cluster = Cluster::start(env, Subject::Yakt, voters, &properties).await?;
         let mut outage = Self { cluster, brokers: Vec::new(), topics };
         for id in 1..=3 {
             outage.brokers.push(StandIn::listen(id).await?);
@@ -93,10 +104,12 @@ impl<'a> Outage<'a> {
         Ok(outage)
     }
 
-    /// Kills the controller, and starts it again.
+    /// Kills all controllers, and starts them again.
     pub async fn restart_controller(&mut self) -> Result<()> {
-        self.cluster.nodes[0].kill();
-        self.cluster.start_node(0)?;
+        self.cluster.nodes.iter_mut().for_each(Controller::kill);
+        for node in 0..self.cluster.nodes.len() {
+            self.cluster.start_node(node)?;
+        }
         self.cluster.wait_for_leader().await.map(drop)
     }
 

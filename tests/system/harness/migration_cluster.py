@@ -4,7 +4,6 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 import time
 from pathlib import Path
 
@@ -174,7 +173,7 @@ class MigrationCluster(StockCluster):
             if server.is_started():
                 server.check_alive()
 
-    def hand_back(self, ids: tuple[int, ...] = (4001, 4002, 4003)) -> None:
+    def hand_back(self, ids: tuple[int, ...] = (4001, 4002, 4003), *options: str) -> None:
         """Back again while all runs: Apache's controllers follow and get the quorum. Brokers only know YAKt's address."""
         (old,) = self.controller_addresses
         at_old = self.controller_addresses[old]
@@ -195,23 +194,25 @@ class MigrationCluster(StockCluster):
             self.controllers[id] = self.apache_controller(f"heir-{id}", path)
             self.controllers[id].start(wait=False)
 
-        def run(*more: str) -> subprocess.CompletedProcess:
-            return run_yakt("hand-back", at_old, "--to", successors, *more, seconds=90)
+        words = ["hand-back", at_old, "--to", successors, *options]
+        until("the heirs follow", lambda: run_yakt(*words, seconds=90).returncode == 0)
+        self.transfer_quorum(*words)
 
-        until("the heirs follow", lambda: run().returncode == 0)
+    def transfer_quorum(self, *words: str) -> None:
         begun = time.monotonic()
-        done = run("--yes")
+        done = run_yakt(*words, "--yes", seconds=90)
         note(f"{time.monotonic() - begun:.2f} s: {done.stdout}{done.stderr}")
         assert done.returncode == 0, done.stderr
         self.wait_for_leader()
 
-    def to_apache(self) -> None:
+    def to_apache(self, *options: str) -> None:
         """Back again, by files: the only controller is stopped, and one of Apache's starts on what it exports."""
         (id,) = self.controller_addresses
         self.controllers[id].terminate()
         out = os.path.join(self.folder, "back")
         named = f"{id}@{self.controller_addresses[id]}"
-        self.yakt("export", "-c", os.path.join(self.folder, f"yakt-{id}.properties"), "--controllers", named, "-o", out)
+        file = os.path.join(self.folder, f"yakt-{id}.properties")
+        self.yakt("export", "-c", file, "--controllers", named, "-o", out, *options)
         servers = {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": self.at_controllers}
         path = self.write("back", self.of_controller(id, "back") | servers | {"log.dirs": os.path.join(out, str(id))})
         self.controllers[id] = self.apache_controller(f"back-{id}", path)

@@ -4,15 +4,18 @@ import hashlib
 import os
 import pathlib
 import random
+import re
 import shutil
 import time
 
+from marks import MarkedBroker
 from records import Records
 from stand_ins import TIMEOUT_SECONDS, Pod, PodCluster, wait_until_ready
 
 from harness.progress import note, until
 
 GUARD = "this directory belongs to a YAKt controller"
+GIVEN_UP = "The migration is given up"
 SEALED = "The migration cannot be undone any more"
 
 
@@ -116,6 +119,37 @@ def fall_back_on_empty_volume(cluster: PodCluster, records: Records) -> None:
         if image == cluster.stock:
             records.after("Strimzi's image on an empty volume")
             blocks_the_operator(cluster, second)
+
+
+def run_yakt_again(pods: list[Pod]) -> None:
+    for pod in pods:
+        pod.wait_for(GIVEN_UP)
+    wait_until_ready(pods)
+    assert all(program(pod) == "yakt" for pod in pods)
+
+
+def to_kafka_with_marks(cluster: PodCluster, records: Records) -> None:
+    """A partition is marked while the first controller waits. Its code stays in the variable after the mark has ended."""
+    first, *others = pods = cluster.controllers()
+    first.stop()
+    begin(first, "kafka")
+    marked_broker = MarkedBroker(cluster)
+    restart_together(others, "kafka")
+    run_yakt_again(pods)
+    records.after("a migration that finds a mark")
+    # A majority returns to YAKt also while a controller is down.
+    for pod in (others[0], first):
+        pod.stop()
+    for pod in (first, others[0]):
+        pod.start()
+        run_yakt_again([pod])
+    assert "broker 9: marked-0" in first.container.output()
+    code = re.search(r"YAKT_CONFIRM_MARKS=(\w+)", first.container.output())[1]
+    for pod in pods:
+        pod.variables["YAKT_CONFIRM_MARKS"] = code
+    first.stop()
+    begin(first, "kafka")
+    marked_broker.remove()
 
 
 def to_kafka(cluster: PodCluster, records: Records) -> None:

@@ -157,6 +157,7 @@ def main() -> None:
     elif sys.argv[1] == "migration":
         records = start_with_clients(cluster, cluster.stock)
         migration.to_yakt(cluster, records)
+        migration.to_kafka_with_marks(cluster, records)
         migration.to_kafka(cluster, records)
         migration.restart_without_metadata(cluster.broker, records)
     else:

@@ -86,6 +86,11 @@ impl MigrationDirectory {
         }
     }
 
+    /// Whether an earlier run may have reported to the other voters.
+    pub(super) fn has_earlier_attempt(&self) -> bool {
+        self.path.join(MIGRATION).exists()
+    }
+
     /// Keeps both kinds of controller from starting.
     pub(super) fn block_controller_start(&self) -> Result<()> {
         create_directory(&self.path.join(MIGRATION))?;

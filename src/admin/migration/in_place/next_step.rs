@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use super::objection::{Objection, step_on_objection};
 use super::stages::{MigrationStage, MigrationTarget, PeerState, VoterReport};
 
 /// The next step of a voter.
@@ -19,6 +20,12 @@ pub enum MigrationStep {
     Download(i32),
     /// Set its files aside and end: the new quorum has the log.
     StartEmpty,
+    /// Report this objection from now on.
+    Object(Objection),
+    /// End without a change, so that YAKt runs again.
+    GiveUp,
+    /// Wait for this reason, and give up if that lasts.
+    GiveUpSoon(String),
 }
 
 /// Decides for the voter `local_report`. `peers` has all other voters, by id.
@@ -38,6 +45,9 @@ pub fn next_step(local_report: &VoterReport, peers: &[(i32, PeerState)]) -> Migr
             Ok(report) => reports.push(report),
             Err(reason) => wait_reasons.push(format!("controller {id} {reason}")),
         }
+    }
+    if let Some(step) = step_on_objection(local_report, &reports, peers) {
+        return step;
     }
     if !wait_reasons.is_empty() {
         return MigrationStep::Wait(wait_reasons.join("; "));

@@ -3,6 +3,9 @@
 //! A request is an ApiVersions request with a tagged field. Controllers of Kafka and of YAKt ignore the field, so their
 //! response shows which of them runs at an address. The migration answers with a tagged field, and closes the
 //! connections of all other clients. No request changes anything.
+//!
+//! A report with an objection comes with an error message. A voter of 0.7.0 would ignore the objection and seal, but it
+//! waits after an error.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -112,14 +115,13 @@ impl ReportServer {
         let mut frame = vec![0; length];
         timeout(REQUEST_TIMEOUT, stream.read_exact(&mut frame)).await??;
         let (correlation_id, request) = parse_request(frame.into())?;
-        let field = match self.authorize_peer(stream).and_then(|()| self.handle_request(&request)) {
-            Ok(result) => (TAG, result.into()),
-            Err(error) => (ERROR_TAG, format!("{error:#}").into()),
-        };
+        let result = self.authorize_peer(stream).and_then(|()| self.handle_request(&request));
+        let fields = result
+            .unwrap_or_else(|error| BTreeMap::from([(ERROR_TAG, format!("{error:#}").into())]));
         let mut body = BytesMut::new();
         body.put_i32(correlation_id);
         let response = ApiVersionsResponse::default();
-        response.with_unknown_tagged_fields(BTreeMap::from([field])).encode(&mut body, VERSION)?;
+        response.with_unknown_tagged_fields(fields).encode(&mut body, VERSION)?;
         let frame = [&u32::try_from(body.len())?.to_be_bytes(), &*body].concat();
         Ok(transfer::write_bytes(stream, &frame, sockets::UNREAD_WAIT_MAX).await?)
     }
@@ -137,9 +139,15 @@ impl ReportServer {
         Ok(())
     }
 
-    fn handle_request(&self, request: &MigrationRequest) -> Result<Vec<u8>> {
-        match request {
-            MigrationRequest::Report => Ok(serde_json::to_vec(&*self.report.borrow())?),
+    /// The tagged fields of the response.
+    fn handle_request(&self, request: &MigrationRequest) -> Result<BTreeMap<i32, Bytes>> {
+        let mut fields = BTreeMap::new();
+        let result = match request {
+            MigrationRequest::Report => {
+                let report = self.report.borrow();
+                fields.extend(report.objection.as_ref().map(|it| (ERROR_TAG, it.cause().into())));
+                serde_json::to_vec(&*report)?
+            }
             MigrationRequest::ListFiles => {
                 let mut files = Vec::new();
                 for entry in fs::read_dir(&self.exported).context("it has exported nothing")? {
@@ -147,16 +155,18 @@ impl ReportServer {
                     let name = entry.file_name().to_string_lossy().into_owned();
                     files.push((name, entry.metadata()?.len()));
                 }
-                Ok(serde_json::to_vec(&files)?)
+                serde_json::to_vec(&files)?
             }
             MigrationRequest::ReadFile { name, position } => {
                 let mut file = File::open(checked_file_path(&self.exported, name)?)?;
                 file.seek(SeekFrom::Start(*position))?;
                 let mut chunk = Vec::new();
                 file.take(CHUNK_BYTES_MAX).read_to_end(&mut chunk)?;
-                Ok(chunk)
+                chunk
             }
-        }
+        };
+        fields.insert(TAG, result.into());
+        Ok(fields)
     }
 }
 
@@ -187,7 +197,8 @@ async fn send_migration_request(
         .with_client_software_version(env!("CARGO_PKG_VERSION").into())
         .with_unknown_tagged_field(TAG, serde_json::to_vec(migration_request)?.into());
     let response = peer.send(&request, VERSION).await?;
-    if let Some(message) = response.unknown_tagged_fields.get(&ERROR_TAG) {
+    let fields = &response.unknown_tagged_fields;
+    if let Some(message) = fields.get(&ERROR_TAG).filter(|_| !fields.contains_key(&TAG)) {
         bail!("{}", String::from_utf8_lossy(message));
     }
     ensure!(response.error_code == 0, "error {}", response.error_code);
@@ -240,11 +251,16 @@ pub async fn download(
 
 #[cfg(test)]
 mod tests {
+    use super::super::objection::Objection;
     use super::super::stages::{MigrationStage, MigrationTarget};
     use super::*;
 
     /// A server on a free port, with the folder `exported` in this directory.
-    async fn start_server(settings: Settings, directory: &Path) -> HostAndPort {
+    async fn start_server(
+        settings: Settings,
+        directory: &Path,
+        objection: Option<Objection>,
+    ) -> HostAndPort {
         let report = VoterReport {
             cluster_id: "c".to_owned(),
             node_id: 1,
@@ -252,6 +268,7 @@ mod tests {
             target: MigrationTarget::Kafka,
             stage: MigrationStage::Exported,
             log: None,
+            objection,
         };
         let server = ReportServer {
             settings: Arc::new(settings),
@@ -273,7 +290,7 @@ mod tests {
         fs::write(from.path().join("exported/0.log"), &content).unwrap();
         fs::write(from.path().join("other"), "x").unwrap();
         let security = ConnectionSecurity::none();
-        let address = start_server(Settings::default(), from.path()).await;
+        let address = start_server(Settings::default(), from.path(), None).await;
         assert!(matches!(ask_peer(&security, &address).await, PeerState::Migrating(_)));
         download(&security, &address, to.path()).await.unwrap();
         assert!(fs::read(to.path().join("0.log")).unwrap() == content);
@@ -287,10 +304,31 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn objection_is_an_error_for_older_releases() {
+        let root = tempfile::tempdir().unwrap();
+        let security = ConnectionSecurity::none();
+        for objection in [None, Some(Objection::of_voter(1, true))] {
+            let address = start_server(Settings::default(), root.path(), objection.clone()).await;
+            let state = ask_peer(&security, &address).await;
+            assert!(matches!(state, PeerState::Migrating(it) if it.objection == objection));
+            let mut peer = ControllerConnection::open(&security, &address).await.unwrap();
+            let response = send_migration_request(&mut peer, &MigrationRequest::Report).await;
+            let has_error = response.unwrap().unknown_tagged_fields.contains_key(&ERROR_TAG);
+            assert_eq!(has_error, objection.is_some());
+        }
+    }
+
+    #[test]
+    fn report_of_an_older_release_has_no_objection() {
+        let text = r#"{"cluster_id":"c","node_id":1,"voters":[1],"target":"Kafka","stage":"Stopped","log":null}"#;
+        assert_eq!(serde_json::from_str::<VoterReport>(text).unwrap().objection, None);
+    }
+
+    #[tokio::test]
     async fn authorizer_restricts_access_to_super_users() {
         let root = tempfile::tempdir().unwrap();
         let settings = Settings { authorizer_is_set: true, ..Settings::default() };
-        let address = start_server(settings, root.path()).await;
+        let address = start_server(settings, root.path(), None).await;
         let expected = PeerState::Unknown("User:ANONYMOUS is not in its super.users".to_owned());
         assert_eq!(ask_peer(&ConnectionSecurity::none(), &address).await, expected);
     }

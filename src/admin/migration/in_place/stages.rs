@@ -11,12 +11,14 @@
 //!    To Kafka: the selected voter **exports** its log, and starts last. The others download it first, because a
 //!    majority of empty Kafka controllers would begin an empty log.
 //!
-//! `next_step` has these rules, `peer_protocol` the requests. `admin/migration/in_place.rs` carries the steps out.
+//! `next_step` has these rules, `objection` the way back before a seal, and `peer_protocol` the requests.
+//! `admin/migration/in_place.rs` carries the steps out.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::objection::Objection;
 use crate::ids::{Epoch, Offset};
 
 /// The controllers that run after the migration.
@@ -74,6 +76,9 @@ pub struct VoterReport {
     pub stage: MigrationStage,
     /// `None`: its directory has no log.
     pub log: Option<LogEnd>,
+    /// `None`: it consents to the migration, as releases up to 0.7.0 always do.
+    #[serde(default)]
+    pub objection: Option<Objection>,
 }
 
 /// What answers at the address of a voter.

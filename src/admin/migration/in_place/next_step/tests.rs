@@ -22,6 +22,7 @@ fn voter_report(
         target,
         stage,
         log,
+        objection: None,
     }
 }
 
@@ -167,6 +168,11 @@ impl Model {
                 MigrationStep::InstallOwnLog => Disk::Converted(id),
                 MigrationStep::Download(from) => Disk::Converted(from as usize),
                 MigrationStep::StartEmpty => Disk::SetAside,
+                step @ (MigrationStep::Object(_)
+                | MigrationStep::GiveUp
+                | MigrationStep::GiveUpSoon(_)) => {
+                    panic!("{step:?} without marks")
+                }
             };
             next_states.push(model_after);
         }
