@@ -23,7 +23,7 @@ pub(super) struct StraysArgs {
     #[arg(long, value_name = "CODE")]
     confirm: Option<String>,
     /// Restore the replicas that have no place under their own name as well, each as a partition of a new topic
-    /// NAME-stray-BROKER.
+    /// NAME-stray-BROKER. They keep their partition ids, and the missing lower ids become empty partitions.
     #[arg(long)]
     separate: bool,
     /// List and restore only the replicas of this topic. Can be repeated. Give the topic id if several deleted topics

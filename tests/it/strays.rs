@@ -120,6 +120,27 @@ fn stray_replicas_are_restored_with_topic_id() {
 }
 
 #[test]
+fn separate_topic_has_no_gap_in_its_partition_ids() {
+    let root = temp_directory();
+    let root = root.path();
+    let (node, disk) = controller_with_stopped_broker(root);
+    create_stray(&disk, "nobody-1", 'a', 0);
+    create_stray(&disk, "nobody-3", 'b', 0);
+    let separate = [&STRAYS[..], &["--separate"]].concat();
+    let listing = successful_stdout(yakt_command(root, &separate).output().unwrap());
+    let confirmation = ["--confirm", listing.split_whitespace().last().unwrap()];
+    successful_stdout(yakt_command(root, &separate).args(confirmation).output().unwrap());
+    let topic = node.get_json("/v1/topics/nobody-stray-1");
+    let partitions = topic["partitions"].as_array().unwrap();
+    let ids = Vec::from_iter(partitions.iter().map(|it| it["partition"].as_i64().unwrap()));
+    assert_eq!(ids, [0, 1, 2, 3]);
+    assert!(partitions.iter().all(|it| it["replicas"] == serde_json::json!([1])), "{topic}");
+    let records = fs::read(disk.join("nobody-stray-1-3/00000000000000000000.log")).unwrap();
+    assert_eq!(records, b"0123456789");
+    node.stop();
+}
+
+#[test]
 fn topic_option_restores_only_that_topic() {
     let root = temp_directory();
     let root = root.path();

@@ -12,23 +12,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
-use xxhash_rust::xxh3::xxh3_64;
 
 use crate::admin::backup::deleted_topics::DeletedTopics;
 use crate::admin::backup::remaining_replicas::{DELETE_DELAY, restore_request};
 use crate::admin::replica_dirs::replicas_on_disk::BrokerLogDirs;
 use crate::admin::replica_dirs::stray_partition_dir::{StrayReplica, set_aside};
 use crate::admin::send_to_leader::send_to_leader;
-use crate::api::yakt_only::{RestoreTopic, YaktRequest, YaktResponse};
+use crate::api::yakt_only::{RestoreTopic, RestoredPartition, YaktRequest, YaktResponse};
 use crate::client::kafka_client;
 use crate::client::kafka_client::BootstrapControllers;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::PartitionIndex;
 use crate::image::Image;
+use crate::rules::confirmation_code::confirmation_code;
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, RandomSource, SystemClock};
 use plan::StrayPlanner;
 pub use plan::{FoundStray, StrayOptions, StrayState};
+
+/// Most empty partitions in one request, whose records must fit into one decision.
+const GAP_PARTITIONS_PER_REQUEST_MAX: usize = 5_000;
 
 /// The stray replicas of one broker.
 pub struct StrayReplicas {
@@ -101,7 +104,7 @@ impl StrayReplicas {
         let actions =
             self.found.iter().map(|stray| (&stray.replica, stray.has_place(), &stray.new_topic));
         let text = format!("{:?} {:?}", self.owner.directory_id, actions.collect::<Vec<_>>());
-        format!("{:08x}", xxh3_64(text.as_bytes()) >> 32)
+        confirmation_code(&text)
     }
 
     /// Restores what can be restored, and returns messages about what failed.
@@ -169,6 +172,15 @@ async fn execute_plan(
             Vec::new()
         });
         let restored_partitions: BTreeSet<_> = restored_partitions.into_iter().collect();
+        if !has_old_name {
+            for partitions in
+                gap_partitions(&restored_partitions, disks).chunks(GAP_PARTITIONS_PER_REQUEST_MAX)
+            {
+                let request = restore_request(name, topic_id, BTreeMap::new(), partitions.to_vec());
+                problems
+                    .extend(send(request).await.err().map(|error| format!("{name}: {error:#}")));
+            }
+        }
         // A replica of a new topic keeps its new name, under which the next run finds it.
         for replica in renamed_replicas
             .iter()
@@ -179,6 +191,24 @@ async fn execute_plan(
         }
     }
     problems
+}
+
+/// Empty partitions on this broker for the ids that a new topic lacks, because Kafka's tools fail on a gap. A topic with
+/// its old name keeps its gaps, since other brokers may have the records.
+fn gap_partitions(
+    indexes: &BTreeSet<PartitionIndex>,
+    disks: &BrokerLogDirs,
+) -> Vec<RestoredPartition> {
+    let broker = vec![disks.owner.node_id.0];
+    let empty_partition = |index| RestoredPartition {
+        index,
+        replicas: broker.clone(),
+        // Only a holder may be stopped.
+        holders: broker.clone(),
+        ..RestoredPartition::default()
+    };
+    let lower_indexes = 0..indexes.last().copied().unwrap_or(0);
+    lower_indexes.filter(|index| !indexes.contains(index)).map(empty_partition).collect()
 }
 
 /// Gives a replica its old name. A broker with two directories for one partition does not start, so the other one,
