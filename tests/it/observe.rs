@@ -629,7 +629,7 @@ async fn observer_without_a_state_says_why() {
 }
 
 #[tokio::test]
-async fn can_stop_names_what_it_assumes_and_counts_only_on_brokers_that_fetch() {
+async fn can_stop_names_what_it_does_not_know_and_counts_only_on_brokers_that_fetch() {
     let setup = Setup::new();
     let quorum = &setup.quorum;
     quorum.state().silent_brokers = vec![2];
@@ -641,8 +641,7 @@ async fn can_stop_names_what_it_assumes_and_counts_only_on_brokers_that_fetch() 
     let mut records = topic("second").to_vec();
     records.push(config(2, "orders", "min.insync.replicas", "1"));
     quorum.commit(&records);
-    setup.expect(&["can-stop", "1"], 0, "so 1 is assumed").await;
-    setup.expect(&["can-stop", "1", "--strict"], 2, "so 1 is assumed").await;
+    setup.expect(&["can-stop", "1"], 2, "min.insync.replicas, which is unknown").await;
     for (line, status, expected) in [
         ("", 0, "Yes"),
         ("min.insync.replicas=2", 2, "1 partition would be below min.insync.replicas"),

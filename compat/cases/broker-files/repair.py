@@ -69,4 +69,4 @@ with StockCluster("repair", controllers=1, brokers=2) as cluster:
     restart_brokers()
     say(f"after the import and another restart, {kept_count()} of {len(OFFSETS)} groups have their offsets")
     clients.transaction(clients.transactional(cluster.at_brokers, "writer"), "orders", ["last"], commit=True)
-    say(f"a transaction works, and orders has {len(clients.read_all(cluster.at_brokers, 'orders'))} records")
+    say(f"a transaction works, and orders has {len(clients.read_all(cluster.at_brokers, 'orders')[0])} records")

@@ -1,5 +1,8 @@
 //! Tests of the replicas that internal topics get after their creation.
 
+use kafka_protocol::messages::CreateTopicsRequest;
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
+
 use super::*;
 use crate::records::RemoveTopicRecord;
 use crate::rules::stored_features::{StoredState, config_record};
@@ -173,7 +176,14 @@ fn mark_is_void_for_other_replicas_or_another_topic() {
             fixture
         },
         delete_offsets_topic,
-        |fixture| delete_offsets_topic(fixture).with_topic(OFFSETS, &[&[1]]),
+        |fixture| {
+            let mut fixture = delete_offsets_topic(fixture);
+            let topic = CreatableTopic::default().with_name(TopicName(OFFSETS.into()));
+            let topics = vec![topic.with_num_partitions(1).with_replication_factor(1)];
+            fixture.send_request(&CreateTopicsRequest::default().with_topics(topics), 7);
+            assert!(fixture.image.topic_by_name(OFFSETS).is_some());
+            fixture
+        },
     ];
     for change in changes {
         let mut fixture = cluster_with_undersized_topic(0);

@@ -391,10 +391,7 @@ fn metadata_request_creates_missing_topics() {
         metadata_request(&["new", "orders", "a b", "", "new", "__cluster_metadata"]);
     assert_eq!(created_topics(&fixture, &mixed_request, 12), "new:-1x-1");
     assert_eq!(created_topics(&fixture, &mixed_request, 0), "new:-1x-1");
-    assert_eq!(
-        created_topics(&fixture, &metadata_request(&["__transaction_state"]), 9),
-        "__transaction_state:50x2"
-    );
+    assert_eq!(created_topics(&fixture, &metadata_request(&["__transaction_state"]), 9), "");
     let many_topics: Vec<String> = (0..2_000).map(|index| format!("t{index}")).collect();
     let many_topics = metadata_request(&many_topics.iter().map(String::as_str).collect::<Vec<_>>());
     assert_eq!(

@@ -3,7 +3,7 @@
 use super::report::MoveState;
 use super::tests::Operation;
 use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest};
-use crate::features::METADATA_VERSION_MIN;
+use crate::features::gate::KAFKA_3_9;
 use crate::observations::broker_files::ReportedFile;
 use crate::rules::configs::MIN_INSYNC_REPLICAS;
 use crate::rules::test_cluster::TestCluster;
@@ -11,7 +11,7 @@ use crate::rules::test_cluster::TestCluster;
 /// Four brokers that have failed to report their files, and the topic `a` with one partition.
 fn operation_with_unknown_files(replicas: &[i32]) -> Operation {
     let mut cluster =
-        TestCluster::at_version(METADATA_VERSION_MIN).with_brokers(4).with_topic("a", &[replicas]);
+        TestCluster::at_version(KAFKA_3_9).with_brokers(4).with_topic("a", &[replicas]);
     cluster.settings.given.insert(MIN_INSYNC_REPLICAS.to_owned(), "1".to_owned());
     let failure = |broker_epoch| ReportedFile { broker_epoch, values: Err("no login".to_owned()) };
     cluster
@@ -66,7 +66,7 @@ fn factor_is_not_lowered_below_the_minimum_in_the_files() {
     report_files(&op, "min.insync.replicas=2");
     let request =
         MovesRequest { action: action(), throttle: None, is_dry_run: false, is_command: true };
-    let refusal =
-        YaktRequest::Moves(request).decide(&op.cluster.decision_context(0)).err().unwrap();
-    assert!(refusal.text.starts_with("Topic a has min.insync.replicas=2"), "{}", refusal.text);
+    let decision = YaktRequest::Moves(request).decide(&op.cluster.decision_context(0)).unwrap();
+    let response = format!("{:?}", decision.response);
+    assert!(response.contains("Topic a has min.insync.replicas=2"), "{response}");
 }

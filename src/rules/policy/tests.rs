@@ -38,8 +38,15 @@ fn example_rules() -> String {
         .join("\n")
 }
 
+/// Four brokers that have reported Kafka's defaults.
+fn cluster_with_known_files() -> TestCluster {
+    let cluster = TestCluster::new().with_brokers(4);
+    (1..=4).for_each(|id| cluster.report_file(id, ""));
+    cluster
+}
+
 fn cluster_with_rules(rules: &str) -> TestCluster {
-    set_rules(TestCluster::new().with_brokers(4), rules)
+    set_rules(cluster_with_known_files(), rules)
 }
 
 fn set_rules(mut cluster: TestCluster, rules: &str) -> TestCluster {
@@ -335,7 +342,7 @@ fn no_change_makes_a_topic_violate_a_rule() {
 
 #[test]
 fn existing_violating_topic_can_be_repaired() {
-    let old_cluster = TestCluster::new().with_brokers(4).with_topic("Old", &[&[1]]);
+    let old_cluster = cluster_with_known_files().with_topic("Old", &[&[1]]);
     let old_cluster = old_cluster.with_config(ConfigResource::topic("Old"), "retention.ms", "-1");
     let mut cluster = set_rules(
         old_cluster,
@@ -433,7 +440,10 @@ fn protected_cluster() -> TestCluster {
 #[test]
 fn rules_judge_the_defaults_in_the_files_of_the_brokers() {
     let cluster = TestCluster::new().with_brokers(3).with_topic("old", &[&[1]]);
-    let mut cluster = set_rules(cluster, "r.config.retention.ms=2d..");
+    let mut cluster = set_rules(
+        cluster,
+        "r.config.retention.ms=2d..\nr.config.unclean.leader.election.enable=false",
+    );
     cluster.settings.given.insert("log.retention.hours".to_owned(), "168".to_owned());
     assert_contains(cluster.create_topic("a 1 1"), "retention.ms of a must be at least");
     assert_contains(cluster.create_topic("a 1 1"), "is unknown, because no broker has reported");

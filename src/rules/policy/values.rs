@@ -7,7 +7,7 @@ use crate::input_grammar::parse_duration_ms;
 use crate::rules::ReadContext;
 use crate::rules::config_keys::{self, ConfigKey, ConfigType, TOPIC};
 use crate::rules::configs::broker_values::{BrokerValues, unfenced_kafka_brokers};
-use crate::rules::configs::values;
+use crate::rules::configs::{UNCLEAN_LEADER_ELECTION_ENABLE, values};
 use crate::text_normalization::{list, trim};
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
@@ -91,7 +91,9 @@ impl<'a> TopicDefaultValues<'a> {
         let brokers = &self.brokers;
         let defaults =
             unfenced_kafka_brokers(brokers.image).map(|it| brokers.default_on(key, it.id));
-        let defaults: Vec<_> = defaults.collect();
+        // The controller holds the elections, so its own value of that key applies.
+        let defaults: Vec<_> =
+            defaults.filter(|_| key.name != UNCLEAN_LEADER_ELECTION_ENABLE).collect();
         let mut texts: Vec<_> = match defaults.as_slice() {
             [] => vec![
                 brokers.cluster_value(key).map(Into::into).or_else(|| brokers.local_value(key)),

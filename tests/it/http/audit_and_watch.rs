@@ -115,7 +115,7 @@ async fn old_values_are_reported_on_request() {
     let configs = get("action=config&before=true").await;
     let change = |index: usize| configs["entries"][index]["changes"][0].clone();
     assert_eq!(change(0)["before"], json!({"retention.ms": "5"}));
-    assert_eq!(change(1)["defaults"], json!({"retention.ms": "604800000"}));
+    assert_eq!(change(1)["defaults"], json!({"retention.ms": null}), "it is in the brokers' files");
     let quota = get("action=quota&before=true&limit=1").await;
     assert_eq!(quota["entries"][0]["changes"][0]["before"], json!({"producer_byte_rate": "1"}));
     assert_eq!(get("action=config").await["entries"][0]["changes"][0]["before"], json!(null));

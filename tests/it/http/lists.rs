@@ -161,7 +161,7 @@ async fn topics_are_sorted_and_found_by_their_settings() {
     assert_eq!(orders["config"], json!({"retention.ms": "3600000"}));
     assert_eq!(
         (&orders["replication_factor"], &orders["cleanup_policy"]),
-        (&json!(2), &json!("delete"))
+        (&json!(2), &json!(null))
     );
     for bad_query in ["sort=colour", "order=up", "state=bad", "skip=-1", "sort=state&from=a"] {
         assert_eq!(client.get(&format!("/v1/topics?{bad_query}")).await.status, 400, "{bad_query}");

@@ -115,9 +115,8 @@ async fn single_history_request_may_exceed_memory_limit() {
     assert_eq!(diff["changes"].as_array().map(Vec::len), Some(3), "{diff}");
     let audit = response_json(history.get("/v1/audit?action=config&before=true").await).await;
     let entries = audit["entries"].as_array().unwrap().iter();
-    let old_value = json!("604800000");
     let has_old_value =
-        |entry: &&Value| entry["changes"][0]["defaults"]["retention.ms"] == old_value;
+        |entry: &&Value| entry["changes"][0]["defaults"] == json!({"retention.ms": null});
     assert_eq!(entries.filter(has_old_value).count(), 10, "{audit}");
 }
 
@@ -191,7 +190,7 @@ async fn many_queued_audit_requests_all_succeed_with_previous_values() {
     for request in requests {
         let audit = response_json(request.await.unwrap()).await;
         let defaults = &audit["entries"][0]["changes"][0]["defaults"];
-        assert_eq!(defaults["retention.ms"], "604800000", "{audit}");
+        assert_eq!(*defaults, json!({"retention.ms": null}), "{audit}");
     }
 }
 
