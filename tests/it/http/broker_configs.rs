@@ -149,16 +149,6 @@ async fn static_broker_config_is_fetched_once() {
     ]);
     let count = start_broker(&node, 1, vec![file]).await;
     assert_eq!(listed_retention(&client, "").await, THREE_DAYS_MS);
-    assert!(list["topics"][0]["retention_ms"].is_null(), "{list}");
-    for path in ["/v1/topics/a/configs", "/v1/brokers/1/configs"] {
-        let configs = client.get(path).await.json();
-        let configs = configs["configs"].as_array().unwrap().iter();
-        let unknown_configs: Vec<_> = configs.filter(|it| it["assumed"].is_string()).collect();
-        assert!(unknown_configs.len() > 20, "{path}");
-        assert!(
-            unknown_configs.iter().all(|it| it["value"].is_null() && it["source"] == "UNKNOWN")
-        );
-    }
     let csv = send_raw_request(node.address(), "GET", "/v1/topics?format=csv", &[], "").await.body;
     assert!(csv.contains(",compact,259200000,") && csv.contains(",compact,3600000,"), "{csv}");
     for (resource, name, value, source) in [
@@ -210,6 +200,16 @@ async fn unavailable_static_config_is_shown_as_broker_default() {
         assert!(list["unknown_files"][index]["reason"].to_string().contains(reason), "{list}");
     }
     assert_eq!(list["topics"][0]["assumed"]["retention_ms"], "broker default");
+    assert!(list["topics"][0]["retention_ms"].is_null(), "{list}");
+    for path in ["/v1/topics/a/configs", "/v1/brokers/1/configs"] {
+        let configs = client.get(path).await.json();
+        let configs = configs["configs"].as_array().unwrap().iter();
+        let unknown_configs: Vec<_> = configs.filter(|it| it["assumed"].is_string()).collect();
+        assert!(unknown_configs.len() > 20, "{path}");
+        assert!(
+            unknown_configs.iter().all(|it| it["value"].is_null() && it["source"] == "UNKNOWN")
+        );
+    }
     let csv = send_raw_request(node.address(), "GET", "/v1/topics?format=csv", &[], "").await.body;
     for row in [
         ",1,,,,,cleanup_policy=broker default retention_ms=broker default\r\n",
