@@ -26,7 +26,9 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse};
 use self::responses::FetchResponses;
 use super::PublishedState;
 use super::fetch_reader::large_responses::LARGE_RESPONSE_BYTES_MAX;
-use super::leader_check::{HOLD_MS, LeaderCheck, check_leader, is_new_quorum_observer};
+use super::leader_check::{
+    HOLD_MS, LeaderCheck, check_leader, is_new_quorum_observer, state_for_sender,
+};
 use super::metadata_log::EpochEnd;
 use super::snapshot_file::SnapshotId;
 use super::stale_state_guard;
@@ -169,7 +171,9 @@ pub(crate) fn decide_fetch(
     let Some(partition) = metadata_partition(request) else {
         return refuse(FetchError::InvalidRequest);
     };
-    let responses = FetchResponses { published_state, ctx };
+    let requester = replica(request, ctx.version).0;
+    let responses =
+        FetchResponses { published_state: &state_for_sender(published_state, requester), ctx };
     if request.max_wait_ms < 0
         || partition.fetch_offset < 0
         || partition.last_fetched_epoch < 0
@@ -184,7 +188,6 @@ pub(crate) fn decide_fetch(
     let wait_ms = i64::from(request.max_wait_ms).min(WAIT_MS_MAX);
     // A broker ends its process if a response names a leader with its own id, so no response may do so. It
     // retries at once and logs a line each time.
-    let requester = replica(request, ctx.version).0;
     if requester.0 == published_state.quorum.node_id
         || published_state.quorum.leader == Some(requester)
     {

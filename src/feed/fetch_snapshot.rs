@@ -17,7 +17,9 @@ use kafka_protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse, Topi
 
 use super::PublishedState;
 use super::fetch::{FetchContext, FetchError};
-use super::leader_check::{HOLD_MS, LeaderCheck, advertised_leader, check_leader};
+use super::leader_check::{
+    HOLD_MS, LeaderCheck, advertised_leader, check_leader, state_for_sender,
+};
 use super::snapshot_file::{Snapshot, SnapshotId};
 use crate::ids::METADATA_TOPIC;
 use crate::text_normalization;
@@ -64,6 +66,7 @@ pub(crate) fn decide_snapshot_fetch(
     let Some((topic, requested_partition)) = single_partition(request) else {
         return refuse(FetchError::InvalidRequest);
     };
+    let published_state = &*state_for_sender(published_state, request.replica_id);
     (
         decide_chunk(
             request,

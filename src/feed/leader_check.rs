@@ -4,15 +4,20 @@
 //! the quorum to Kafka's controllers (`api/yakt_only/migrate_to_kafka.rs`). Then the next epoch belongs to one of
 //! those, and brokers must not connect it with a leader of this quorum.
 //!
-//! After such a transfer, and until the new controllers have a leader, each node answers for the last leader, in its
+//! Nor is a leader named to brokers while the voters have its former address. On cloned disks, that is the address of the
+//! original cluster.
+//!
+//! After a transfer, and until the new controllers have a leader, each node answers for the last leader, in its
 //! epoch: nothing follows in that log.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use kafka_protocol::error::ResponseError;
 
 use super::PublishedState;
-use crate::ids::{BrokerId, Endpoint, Epoch, NO_BROKER};
+use crate::ids::{BrokerId, Endpoint, Epoch, NO_BROKER, Voter};
+use crate::settings::listeners::join;
 use crate::time_and_random::Ticks;
 
 /// Longest wait before a response without new information, and before that of a leader that has not passed
@@ -36,6 +41,28 @@ pub(super) enum LeaderCheck {
     /// It refuses after this wait. Without the wait, a broker that learns nothing new from an error would
     /// retry thousands of times a second.
     Refuses { error: ResponseError, delay_ms: i64 },
+}
+
+/// The state by which this sender is answered. For a broker, it has no leader while the leader's address is outdated.
+pub(super) fn state_for_sender(
+    published_state: &PublishedState,
+    sender: BrokerId,
+) -> Cow<'_, PublishedState> {
+    let outdated = &published_state.outdated_addresses;
+    let is_outdated = |voter: &Voter| {
+        let endpoint = voter.endpoints.first();
+        endpoint.is_some_and(|it| outdated.contains(&(voter.id, join(&it.host, it.port))))
+    };
+    let mut state = Cow::Borrowed(published_state);
+    if sender.0 >= 0
+        && !outdated.is_empty()
+        && !published_state.is_transferred()
+        && published_state.quorum.leader_voter().is_some_and(is_outdated)
+    {
+        let quorum = &mut state.to_mut().quorum;
+        (quorum.leader, quorum.active) = (None, false);
+    }
+    state
 }
 
 /// Kafka's check of the leader (`KafkaRaftClient.validateLeaderOnlyRequest`, 4.3.1), preceded by the checks

@@ -1,5 +1,6 @@
 //! The state of a node as all its modules see it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -35,6 +36,8 @@ pub struct PublishedState {
     pub successor: Option<SuccessorQuorum>,
     /// Which controllers have another metadata log of this cluster, and what to do: a sentence without its full stop.
     pub divergence: Option<Arc<str>>,
+    /// The voters that may have left the address of their first endpoint, with that address as `host:port`.
+    pub outdated_addresses: Arc<BTreeSet<(BrokerId, String)>>,
 }
 
 /// The leader of the new Kafka controllers after a migration.

@@ -23,6 +23,7 @@ use super::latencies::Latencies;
 use super::leadership::driver::LeadershipDriver;
 use super::leadership::leader_crash_detection::LeaderWatch;
 use super::leadership::machine::ResignReason;
+use super::leadership::outdated_addresses::OutdatedAddresses;
 use super::leadership::raft_role::RoleReporter;
 use super::leadership::replica_rows::ReplicaRows;
 use super::log::open_store::LogStore;
@@ -306,8 +307,9 @@ impl RaftEnvironment {
         rows: ReplicaRows,
     ) -> Vec<JoinHandle<()>> {
         let (identities, log) = (|| self.identities.clone(), || self.store.log.clone());
-        let role =
-            RoleReporter::new(self.leadership.clone(), identities(), log(), self.fetch_timeout());
+        let addresses = OutdatedAddresses::new(Arc::clone(&self.settings), self.publisher.clone());
+        let (leadership, silence_max) = (self.leadership.clone(), self.fetch_timeout());
+        let role = RoleReporter::new(leadership, identities(), log(), addresses, silence_max);
         let resign = |reason: ResignReason| {
             let driver = driver.clone();
             move || driver.ask_to_resign(reason.clone())

@@ -298,6 +298,32 @@ fn unadvertised_leaders(published_state: &PublishedState) -> [PublishedState; 2]
 }
 
 #[test]
+fn leader_at_an_outdated_address_is_not_named_to_brokers() {
+    for (mut state, leader) in
+        [(leader_state(), LOCAL_ID), (follower_state(Some(OTHER_ID)), OTHER_ID)]
+    {
+        let usual_decision = |request: &FetchRequest, state: &PublishedState| {
+            describe_decision(&decide(request, state, &fetch_context()))
+        };
+        let request = fetch_request(AT_END);
+        let of_consumer = request.clone().with_replica_state(ReplicaState::default());
+        let expected = [&request, &of_consumer].map(|it| usual_decision(it, &state));
+        assert!(expected[0].ends_with(&format!("leader {leader}@5")), "{expected:?}");
+
+        state.outdated_addresses =
+            std::sync::Arc::new([(BrokerId(leader), format!("h{leader}:9093"))].into());
+        assert_decision(&state, AT_END, "hold 500, error 6 hw -1 leader -1@5");
+        let earlier = FetchParams { epoch: 4, last_epoch: 4, ..AT_END };
+        assert_decision(&state, earlier, "answer, error 74 hw -1 leader -1@5");
+        assert_eq!(usual_decision(&of_consumer, &state), expected[1]);
+
+        state.outdated_addresses =
+            std::sync::Arc::new([(BrokerId(leader), "former:9093".to_owned())].into());
+        assert_decision(&state, AT_END, &expected[0]);
+    }
+}
+
+#[test]
 fn removed_leader_closes_connections() {
     let published_state = state_with_snapshots(leader_state(), &[(2, 4)]);
     for published_state in unadvertised_leaders(&published_state) {

@@ -11,13 +11,15 @@ use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::metrics::RaftServerMetrics;
+use tokio::time::Instant;
 
+use super::outdated_addresses::OutdatedAddresses;
 use crate::ids::Voter;
 use crate::quorum::apply::leader_barrier::{Leadership, RaftRole};
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::member_signs::MemberEvent;
 use crate::quorum::membership::voter_change_log_lines;
-use crate::quorum::openraft_types::{TypeConfig, Vote, kafka_node_id};
+use crate::quorum::openraft_types::{Member, Membership, TypeConfig, Vote, kafka_node_id};
 use crate::quorum::peers::peer_identities::PeerIdentities;
 
 /// A sync that has been running for this long keeps openraft from reporting a new vote.
@@ -27,6 +29,7 @@ pub(crate) struct RoleReporter {
     pub(super) leadership: Leadership,
     identities: PeerIdentities,
     log: RaftLog,
+    outdated_addresses: OutdatedAddresses,
     silence_max: Duration,
     voters: Arc<Vec<Voter>>,
     unsynced_vote: Option<Vote>,
@@ -39,6 +42,7 @@ impl RoleReporter {
         leadership: Leadership,
         identities: PeerIdentities,
         log: RaftLog,
+        outdated_addresses: OutdatedAddresses,
         silence_max: Duration,
     ) -> Self {
         Self {
@@ -46,6 +50,7 @@ impl RoleReporter {
             leadership,
             identities,
             log,
+            outdated_addresses,
             silence_max,
             unsynced_vote: None,
             is_leader_lost: false,
@@ -90,6 +95,7 @@ impl RoleReporter {
             );
         }
         self.is_leader_lost = lost_leader.is_some();
+        self.publish_outdated_addresses(newest, leader);
         self.leadership.on_role_change(RaftRole { term: vote.leader_id.term, leader, is_removed });
         // The machine must not see this node lead before it knows that it has served as a voter.
         if leader == Some(raft.id) {
@@ -107,6 +113,14 @@ impl RoleReporter {
             );
         }
         self.is_exclusion_logged = must_be_added_again;
+    }
+
+    fn publish_outdated_addresses(&mut self, newest: &Membership, leader: Option<u64>) {
+        let members = newest.nodes().map(|(id, member)| (kafka_node_id(*id), member.clone()));
+        let applied_members = self.voters.iter().map(|voter| (voter.id, Member::from(voter)));
+        let entries: Vec<_> = members.chain(applied_members).collect();
+        let (former, leader) = (&self.identities.addresses().former, leader.map(kafka_node_id));
+        self.outdated_addresses.update(&entries, former, leader, Instant::now());
     }
 
     fn log_voter_changes(&mut self) {
