@@ -75,6 +75,12 @@ pub fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
+/// Works like [`list`], but a repeated entry counts once, as in Kafka's configurations (`ConfigDef.parseValue`, 4.4.0).
+pub fn distinct_list(text: &str) -> impl Iterator<Item = &str> {
+    let mut seen_entries = std::collections::BTreeSet::new();
+    list(text).filter(move |entry| seen_entries.insert(*entry))
+}
+
 /// Removes whitespace, control characters and byte order marks from both ends.
 pub fn trim(text: &str) -> &str {
     let is_invisible = |c: char| {

@@ -50,14 +50,16 @@ pub enum ConfigValidator {
     GzipLevel,
     /// One of these texts.
     OneOf(&'static [&'static str]),
-    /// A list of these texts, without duplicates.
+    /// A list of these texts, in which a repeated one counts once.
     EachOf(&'static [&'static str]),
-    /// A list of these texts, in which they may be repeated.
+    /// A list of these texts, which keeps its repetitions.
     AnyOf(&'static [&'static str]),
     /// A version of Kafka up to 3.9.
     MessageFormat,
-    /// A list without empty or repeated elements.
-    Distinct,
+    /// A list without empty elements, in which a repeated one counts once.
+    NoneEmpty,
+    /// A list of tags, of which none is empty or repeated.
+    DistinctTags,
     /// `*`, or a list of `partition:broker`.
     Replicas,
     /// `latest`, `earliest`, or `by_duration:` and an ISO 8601 duration.
@@ -251,8 +253,8 @@ pub const TOPIC: &[ConfigKey] = &[
 /// Keys of client-metrics subscriptions, by name.
 pub const CLIENT_METRICS: &[ConfigKey] = &[
     int_key("interval.ms", "300000"),
-    list_key("match", "").with_validator(ConfigValidator::Distinct),
-    list_key("metrics", "").with_validator(ConfigValidator::Distinct),
+    list_key("match", "").with_validator(ConfigValidator::NoneEmpty),
+    list_key("metrics", "").with_validator(ConfigValidator::NoneEmpty),
 ];
 
 /// A group key whose default is the broker key with `group.` before its name.
@@ -291,7 +293,7 @@ pub const GROUP: &[ConfigKey] = &[
     with_brokers!(int_key, "streams.num.standby.replicas", "0").at_least(0),
     with_brokers!(int_key, "streams.num.warmup.replicas", "2").at_least(0).as_internal(),
     with_brokers!(list_key, "streams.rack.aware.assignment.tags", "")
-        .with_validator(ConfigValidator::Distinct),
+        .with_validator(ConfigValidator::DistinctTags),
     with_brokers!(int_key, "streams.session.timeout.ms", "45000").at_least(1),
     with_brokers!(int_key, "streams.task.offset.interval.ms", "60000").at_least(1).as_internal(),
 ];

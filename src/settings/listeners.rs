@@ -1,12 +1,12 @@
 //! Addresses in Kafka's formats: `NAME://host:port`, `host:port`, `id@host:port`, with IPv6 hosts in
-//! brackets. The parsed hosts have no brackets.
+//! brackets. The parsed hosts have no brackets. An entry that is repeated literally counts once.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::ids::{BrokerId, ENDPOINTS_MAX, Endpoint, SECURITY_PROTOCOLS as PROTOCOLS, is_loopback};
 use crate::input_grammar::host_names::{NAME_BYTES_MAX, is_host, is_ipv6};
-use crate::text_normalization::{self, list};
+use crate::text_normalization::{self, distinct_list, list};
 
 pub use crate::input_grammar::host_names::host_port;
 
@@ -20,7 +20,8 @@ pub const VOTERS_MAX: usize = 100;
 
 /// Parses `listeners`. An empty host means all interfaces. Names and ports must be unique, as in Kafka.
 pub fn parse_listeners(text: &str) -> Result<Vec<Endpoint>, String> {
-    let endpoints: Vec<Endpoint> = list(text).map(parse_endpoint).collect::<Result<_, _>>()?;
+    let endpoints: Vec<Endpoint> =
+        distinct_list(text).map(parse_endpoint).collect::<Result<_, _>>()?;
     if endpoints.is_empty() {
         return Err("it must name at least one listener as NAME://host:port".to_owned());
     }
@@ -45,7 +46,8 @@ pub fn parse_listeners(text: &str) -> Result<Vec<Endpoint>, String> {
 /// Parses `advertised.listeners`. The format is that of [`parse_listeners`], but wildcard hosts and port 0
 /// are refused, because other nodes must be able to connect. An empty host is allowed, as in Kafka.
 pub fn parse_advertised(text: &str) -> Result<Vec<Endpoint>, String> {
-    let endpoints: Vec<Endpoint> = list(text).map(parse_endpoint).collect::<Result<_, _>>()?;
+    let endpoints: Vec<Endpoint> =
+        distinct_list(text).map(parse_endpoint).collect::<Result<_, _>>()?;
     for endpoint in &endpoints {
         if endpoint.is_wildcard() && !endpoint.host.is_empty() || endpoint.port == 0 {
             return Err("it must name a host and a port that others can connect to".to_owned());
@@ -57,7 +59,7 @@ pub fn parse_advertised(text: &str) -> Result<Vec<Endpoint>, String> {
 /// Parses `controller.quorum.voters`: `id@host:port,...`, with unique ids.
 pub fn parse_voters(text: &str) -> Result<Vec<(BrokerId, String, u16)>, String> {
     let mut voters: Vec<(BrokerId, String, u16)> = Vec::new();
-    for entry in list(text) {
+    for entry in distinct_list(text) {
         let format_error = || format!("it must be id@host:port,..., but {entry} is not");
         let (id, address) = entry.split_once('@').ok_or_else(format_error)?;
         let id =
@@ -83,12 +85,12 @@ pub fn parse_servers(text: &str) -> Result<Vec<(String, u16)>, String> {
         let address = host_port(entry).filter(|(host, port)| !host.is_empty() && *port != 0);
         address.ok_or_else(|| format!("it must be host:port,..., but {entry} is not"))
     };
-    list(text).map(server).collect()
+    distinct_list(text).map(server).collect()
 }
 
 /// Parses `controller.listener.names`.
 pub fn parse_names(text: &str) -> Result<Vec<String>, String> {
-    let names: Vec<String> = list(text).map(str::to_uppercase).collect();
+    let names: Vec<String> = distinct_list(text).map(str::to_uppercase).collect();
     match names.len() {
         0 => Err("it must name at least one listener".to_owned()),
         1..=ENDPOINTS_MAX => Ok(names),
@@ -183,7 +185,7 @@ pub fn parse_http(text: &str) -> Result<Vec<HttpListener>, String> {
             format!("it must be http://host:port or https://host:port,..., but {entry} is neither")
         })
     };
-    list(text).map(listener).collect()
+    distinct_list(text).map(listener).collect()
 }
 
 /// Works like `parse_http`, but for listeners without TLS.
@@ -308,6 +310,17 @@ mod tests {
         ] {
             parse_listeners(invalid_listeners).expect_err(invalid_listeners);
         }
+    }
+
+    #[test]
+    fn repeated_entry_counts_once() {
+        assert_eq!(parse_listeners("A://h:1, B://h:2,A://h:1"), parse_listeners("A://h:1,B://h:2"));
+        assert_eq!(parse_advertised("A://h:1,A://h:1").expect("valid").len(), 1);
+        assert_eq!(parse_voters("1@a:1,2@b:1, 1@a:1").expect("valid").len(), 2);
+        assert_eq!(parse_servers("a:1,a:1").expect("valid").len(), 1);
+        assert_eq!(parse_names("B,A,B").expect("valid"), ["B", "A"]);
+        assert_eq!(parse_http("http://a:1,http://a:1").expect("valid").len(), 1);
+        parse_listeners("A://h:1,a://h:1").expect_err("Kafka compares the texts");
     }
 
     #[test]

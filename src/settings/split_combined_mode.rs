@@ -11,7 +11,7 @@ use super::listeners::{join, parse_listeners, parse_names, parse_servers, parse_
 use super::properties::{bytes, escape, letters, lines};
 use crate::ids::{BrokerId, Endpoint};
 use crate::sockets::LOCALHOST;
-use crate::text_normalization::list;
+use crate::text_normalization::distinct_list;
 
 pub use crate::released::functions::split;
 
@@ -188,7 +188,7 @@ pub(crate) fn split_with_first_start(
         controller_id,
         broker: apply_changes(&text, &broker_changes)?,
         broker_id,
-        log_dirs: log_dirs.split(',').map(|directory| PathBuf::from(directory.trim())).collect(),
+        log_dirs: distinct_list(log_dirs).map(PathBuf::from).collect(),
         metadata_dir: PathBuf::from(metadata_dir),
         controllers: servers,
     };
@@ -240,7 +240,7 @@ fn split_listeners(listeners: &str, names: &[String]) -> (Option<String>, Option
         let name = entry.split_once("://").map_or("", |(name, _)| name);
         names.contains(&name.to_uppercase())
     };
-    let entries = list(listeners);
+    let entries = distinct_list(listeners);
     let (controller_listeners, broker_listeners): (Vec<&str>, Vec<&str>) =
         entries.partition(is_controller_listener);
     let list = |entries: Vec<&str>| (!entries.is_empty()).then(|| entries.join(","));

@@ -16,6 +16,7 @@ use crate::format::meta_properties;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::{PartitionIndex, TopicId};
 use crate::rules::find_stray_replicas::ReplicasOnDisk;
+use crate::text_normalization::distinct_list;
 
 /// Kafka's default log directory.
 const LOG_DIRS: &str = "/tmp/kafka-logs";
@@ -47,8 +48,7 @@ impl BrokerLogDirs {
         let text =
             |key: &str| properties.get(key).map(String::as_str).filter(|value| !value.is_empty());
         let directories = text("log.dirs").or_else(|| text("log.dir")).unwrap_or(LOG_DIRS);
-        let directories: Vec<_> =
-            directories.split(',').map(|path| PathBuf::from(path.trim())).collect();
+        let directories: Vec<_> = distinct_list(directories).map(PathBuf::from).collect();
         let metadata = text("metadata.log.dir").map(PathBuf::from);
         let metadata = metadata.or_else(|| directories.first().cloned()).unwrap_or_default();
         let owner = MetaProperties::read(&metadata)?;

@@ -2,6 +2,7 @@
 //! (`ConfigDef.parseType` and its validators, 4.3.1), and formats it as Kafka does.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 
 use crate::rules::config_keys::{ConfigKey, ConfigType, ConfigValidator, is_message_format};
 
@@ -22,7 +23,7 @@ pub enum ConfigValue {
 
 /// Parses `text` as a value of `key`. The error is a sentence that names both.
 pub fn parse(key: &ConfigKey, text: &str) -> Result<ConfigValue, String> {
-    let value = parse_typed_value(key.kind, java_trim(text)).ok_or_else(|| match key.kind {
+    let value = parse_typed_value(key, java_trim(text)).ok_or_else(|| match key.kind {
         ConfigType::Boolean => {
             invalid_value_message(key, text, "Expected value to be either true or false")
         }
@@ -36,14 +37,14 @@ pub fn parse(key: &ConfigKey, text: &str) -> Result<ConfigValue, String> {
 
 /// The value as Kafka prints it after parsing; unchanged if it cannot be parsed.
 pub fn canonical(key: &ConfigKey, text: &str) -> String {
-    match parse_typed_value(key.kind, java_trim(text)) {
+    match parse_typed_value(key, java_trim(text)) {
         Some(value) => value.to_string(),
         None => text.to_owned(),
     }
 }
 
-fn parse_typed_value(kind: ConfigType, text: &str) -> Option<ConfigValue> {
-    match kind {
+fn parse_typed_value(key: &ConfigKey, text: &str) -> Option<ConfigValue> {
+    match key.kind {
         ConfigType::Boolean if text.eq_ignore_ascii_case("true") => {
             Some(ConfigValue::Boolean(true))
         }
@@ -62,7 +63,13 @@ fn parse_typed_value(kind: ConfigType, text: &str) -> Option<ConfigValue> {
         ConfigType::String | ConfigType::Class | ConfigType::Password => {
             Some(ConfigValue::Text(text.to_owned()))
         }
-        ConfigType::List => Some(ConfigValue::List(split_list(text))),
+        ConfigType::List => Some(ConfigValue::List(match key.check {
+            // `ConfigDef.parseValue` (4.4.0) does this only for lists with such a validator.
+            ConfigValidator::EachOf(_) | ConfigValidator::NoneEmpty => {
+                without_repetitions(split_list(text))
+            }
+            _ => split_list(text),
+        })),
     }
 }
 
@@ -92,6 +99,12 @@ fn split_list(text: &str) -> Vec<String> {
         return Vec::new();
     }
     text.split(',').map(|element| java_trim(element).to_owned()).collect()
+}
+
+fn without_repetitions(mut elements: Vec<String>) -> Vec<String> {
+    let mut seen_elements = BTreeSet::new();
+    elements.retain(|element| seen_elements.insert(element.clone()));
+    elements
 }
 
 fn validate_value(key: &ConfigKey, text: &str, value: &ConfigValue) -> Result<(), String> {
@@ -130,7 +143,7 @@ fn validate_value(key: &ConfigKey, text: &str, value: &ConfigValue) -> Result<()
             ))
         }
         (ConfigValidator::EachOf(allowed_values), ConfigValue::List(selected_values)) => {
-            check_no_duplicates(key, selected_values)?;
+            check_none_empty(key, selected_values)?;
             check_allowed_values(key, allowed_values, selected_values)
         }
         (ConfigValidator::AnyOf(allowed_values), ConfigValue::List(selected_values)) => {
@@ -140,8 +153,14 @@ fn validate_value(key: &ConfigKey, text: &str, value: &ConfigValue) -> Result<()
         (ConfigValidator::MessageFormat, _) if !is_message_format(text) => {
             Err(invalid_value_message(key, text, &format!("Version {text} is not a valid version")))
         }
-        (ConfigValidator::Distinct, ConfigValue::List(selected_values)) => {
-            check_no_duplicates(key, selected_values)
+        (ConfigValidator::NoneEmpty, ConfigValue::List(selected_values)) => {
+            check_none_empty(key, selected_values)
+        }
+        (ConfigValidator::DistinctTags, ConfigValue::List(tags)) => {
+            if BTreeSet::from_iter(tags).len() < tags.len() {
+                return Err(format!("{} must not contain duplicate tag keys.", key.name));
+            }
+            check_none_empty(key, tags)
         }
         (ConfigValidator::Replicas, ConfigValue::List(selected_values))
             if !is_replica_list(selected_values) =>
@@ -185,12 +204,7 @@ fn check_allowed_values(
     }
 }
 
-fn check_no_duplicates(key: &ConfigKey, selected_values: &[String]) -> Result<(), String> {
-    let mut sorted_values: Vec<&String> = selected_values.iter().collect();
-    sorted_values.sort_unstable();
-    if sorted_values.windows(2).any(|pair| pair[0] == pair[1]) {
-        return Err(format!("Configuration '{}' values must not be duplicated.", key.name));
-    }
+fn check_none_empty(key: &ConfigKey, selected_values: &[String]) -> Result<(), String> {
     if selected_values.iter().any(String::is_empty) {
         return Err(format!("Configuration '{}' values must not be empty.", key.name));
     }
@@ -344,6 +358,11 @@ mod tests {
             ),
             ("cleanup.policy", "compact , delete", "compact,delete"),
             ("cleanup.policy", "", ""),
+            ("cleanup.policy", "delete, delete", "delete"),
+            ("cleanup.policy", "delete,compact,delete", "delete,compact"),
+            ("metrics", "b,a,b", "b,a"),
+            ("match", "client_id=a,client_id=a", "client_id=a"),
+            ("leader.replication.throttled.replicas", "0:1,0:1", "0:1,0:1"),
             ("compression.gzip.level", "-1", "-1"),
             ("compression.zstd.level", "-131072", "-131072"),
             ("leader.replication.throttled.replicas", "*", "*"),
@@ -381,7 +400,9 @@ mod tests {
             ("compression.gzip.level", "0", "between 1 and 9 or equal to -1"),
             ("compression.type", "lzma", "String must be one of: uncompressed, zstd"),
             ("message.timestamp.type", "createtime", "String must be one of: CreateTime"),
-            ("cleanup.policy", "delete,delete", "values must not be duplicated"),
+            ("cleanup.policy", "delete,,delete", "values must not be empty"),
+            ("streams.rack.aware.assignment.tags", "a,a", "must not contain duplicate tag keys"),
+            ("leader.replication.throttled.replicas", "*,*", "must be the literal '*'"),
             ("cleanup.policy", "delete,", "values must not be empty"),
             ("cleanup.policy", "remove", "Invalid value remove for configuration cleanup.policy"),
             ("leader.replication.throttled.replicas", "0-1", "must be the literal '*'"),

@@ -46,6 +46,7 @@ fn topic_configs_are_validated() {
         tiered_settings,
         &with_tiered_storage("local.retention.ms=1 retention.ms=1 remote.log.copy.disable=true"),
         &with_tiered_storage("cleanup.policy="),
+        &with_tiered_storage("cleanup.policy=delete,delete"),
         &with_tiered_storage("remote.copy.lag.ms=1 retention.ms=1"),
         &with_tiered_storage("remote.copy.lag.bytes=1"),
         "remote.copy.lag.ms=700000000 errors.deadletterqueue.group.enable=true",
@@ -197,7 +198,7 @@ fn group_configs_are_validated() {
         ("share.assignment.interval.ms=15001", "in the range 0 to 15000 inclusive."),
         ("streams.assignor.name=own", "Registered assignors are: [sticky]."),
         ("streams.assignor.name=a.Own file:group.streams.assignors=a.Own", "are: [a.Own]."),
-        ("streams.rack.aware.assignment.tags=a,a", "must not be duplicated"),
+        ("streams.rack.aware.assignment.tags=a,a", "must not contain duplicate tag keys."),
         ("errors.deadletterqueue.topic.name=__dlq", "DLQ topic name must not start with '__'"),
         (
             "file:group.consumer.min.session.timeout.ms=1 consumer.session.timeout.ms=5000",

@@ -62,7 +62,9 @@ fn check_tiered_storage(
         ));
     }
     let policy = resolve_text("cleanup.policy", new_config, layers);
-    if applies(&["cleanup.policy"]) && !matches!(policy.trim(), "" | "delete") {
+    let only_deletes =
+        policy.trim().is_empty() || policy.split(',').all(|it| it.trim() == "delete");
+    if applies(&["cleanup.policy"]) && !only_deletes {
         return Err(invalid_config(
             "Remote log storage only supports topics with cleanup.policy=delete or cleanup.policy \
              being an empty list.",

@@ -24,7 +24,15 @@ const KINDS: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
 const TOPIC_KEYS: &[(&str, &[&str])] = &[
     (
         "cleanup.policy",
-        &["compact", "delete", "compact,delete", "", "sometimes", " delete , compact "],
+        &[
+            "compact",
+            "delete",
+            "compact,delete",
+            "",
+            "sometimes",
+            " delete , compact ",
+            "delete,delete",
+        ],
     ),
     ("compression.type", &["zstd", "producer", "none", "bzip2"]),
     ("compression.gzip.level", &["1", "9", "-1", "10", "0"]),
@@ -74,7 +82,7 @@ const BROKER_KEYS: &[(&str, &[&str])] = &[
 ];
 
 const CLIENT_METRICS_KEYS: &[(&str, &[&str])] = &[
-    ("metrics", &["", "*", "org.apache.kafka.consumer.", "a,b"]),
+    ("metrics", &["", "*", "org.apache.kafka.consumer.", "a,b", "a,a"]),
     ("interval.ms", &["100", "99", "3600000", "3600001", "often"]),
     (
         "match",
