@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use super::{Settings, listeners, validate_log_filter};
 use crate::ids::BrokerId;
-use crate::text_normalization::list;
+use crate::text_normalization::distinct_list;
 
 /// Longest name of a cluster.
 const CLUSTER_NAME_CHARS_MAX: usize = 60;
@@ -179,7 +179,7 @@ fn store_parsed_value<T>(field: &mut T, parse_result: Result<T, String>) -> Resu
 #[rustfmt::skip]
 pub static TABLE: &[SupportedKey] = &[
     SupportedKey::text_key("process.roles", |_, value| match value {
-        "controller" => Ok(()),
+        _ if value.split(',').all(|role| role.trim() == "controller") => Ok(()),
         _ if value.eq_ignore_ascii_case("controller") => Err("it must be controller, in lower case".to_owned()),
         _ => Err("YAKt is a controller; it must be controller, and brokers run beside it".to_owned()),
     }, "always controller"),
@@ -202,11 +202,11 @@ pub static TABLE: &[SupportedKey] = &[
     SupportedKey::text_key("listener.security.protocol.map", |settings, value| store_parsed_value(&mut settings.listener_security_protocol_map, listeners::parse_protocols(value).map(Some)),
         "protocol of each listener: PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"),
     SupportedKey::text_key("log.dirs", |settings, value| {
-        settings.log_dirs = list(value).map(PathBuf::from).collect();
+        settings.log_dirs = distinct_list(value).map(PathBuf::from).collect();
         if settings.log_dirs.is_empty() { Err("it must name at least one directory".to_owned()) } else { Ok(()) }
     }, "data directories; the metadata goes into the first"),
     SupportedKey::text_key("log.dir", |settings, value| {
-        if settings.log_dirs.is_empty() { settings.log_dirs = list(value).map(PathBuf::from).collect(); }
+        if settings.log_dirs.is_empty() { settings.log_dirs = distinct_list(value).map(PathBuf::from).collect(); }
         // An empty value means the working directory.
         if settings.log_dirs.is_empty() { settings.log_dirs = vec![PathBuf::from(value)]; }
         Ok(())

@@ -40,6 +40,7 @@ mod recover;
 mod released;
 mod released_paths;
 mod remedies;
+mod repeated_values;
 mod replay;
 mod requests;
 mod schemas;
