@@ -209,6 +209,24 @@ fn broker_that_may_run_is_not_called_down() {
 }
 
 #[test]
+fn refused_login_is_named_while_the_broker_fetches_and_sends_no_heartbeats() {
+    let mut cluster =
+        healthy_cluster().with_fenced_brokers(&[2]).with_partition_state("a-b", 0, &[1, 3], 1, &[]);
+    cluster.now += 1_000;
+    let actions_with = |failed_logins: &[i32], has_heartbeat: bool| {
+        actions(&assess_after(&cluster, |it| {
+            it.replicas.push(ReplicaState { id: BrokerId(2), ..it.replicas[0].clone() });
+            it.reports[0].failed_logins = failed_logins.to_vec();
+            it.brokers.heartbeat_times.extend(has_heartbeat.then_some((BrokerId(2), cluster.now)));
+        }))
+    };
+    assert_eq!(actions_with(&[2], false), "correct_broker_login [2], correct_broker_login [2]");
+    let waits = "wait_for_brokers [2], wait_for_brokers [2]";
+    assert_eq!(actions_with(&[], false), waits);
+    assert_eq!(actions_with(&[2], true), waits, "another client on its host has failed");
+}
+
+#[test]
 fn different_defaults_are_a_note_whose_values_need_describe_configs() {
     let mut cluster = healthy_cluster();
     let mut result = assess_after(&cluster, |it| {

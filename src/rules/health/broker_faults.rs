@@ -71,7 +71,7 @@ pub(super) struct BrokerFaults {
     pub(super) refused: BTreeSet<BrokerId>,
     /// Brokers whose processes send requests, also if they are fenced or not registered.
     pub(super) running: BTreeSet<BrokerId>,
-    /// Fenced brokers from whose hosts logins fail. Another client on such a host can cause that, too.
+    /// Fenced brokers without heartbeats, from whose hosts logins fail. Another client on such a host can cause that, too.
     pub(super) failed_logins: BTreeSet<BrokerId>,
     /// Active brokers whose processes have shown an expired certificate.
     pub(super) expired_certificates: Vec<BrokerId>,
@@ -87,15 +87,19 @@ impl BrokerFaults {
         let standstills = evidence.standstill_ms.iter();
         let stalled_brokers = standstills.filter(|(_, ms)| **ms > BROKER_FETCH_TIMEOUT_MS);
         let stalled_brokers = stalled_brokers.map(|(id, _)| *id).filter(is_active);
+        let fetch_times = cluster.replicas.iter().map(|row| (&row.id, &row.last_fetch_ms));
+        // A Fetch can come over a connection from before a change of the password, so only a heartbeat clears a broker.
+        let heartbeating = running_brokers(cluster, evidence.heartbeat_times.iter());
         let mut faults = Self {
             without_metadata: stalled_brokers.chain(brokers_without_fetches(cluster)).collect(),
             flapping: evidence.events.flapping_brokers(cluster.now).into_iter().collect(),
             refused: refused_broker_ids(all_evidence),
-            running: running_brokers(cluster, evidence),
+            running: &running_brokers(cluster, fetch_times) | &heartbeating,
             failed_logins: reports
                 .iter()
                 .flat_map(|it| &it.failed_logins)
                 .map(|id| BrokerId(*id))
+                .filter(|id| !heartbeating.contains(id))
                 .collect(),
             ..Self::default()
         };
@@ -160,13 +164,12 @@ impl BrokerFaults {
     }
 }
 
-/// The brokers of which a request has arrived lately, and after they were fenced or registered.
-fn running_brokers(
+/// The brokers of which one of these requests has arrived lately, and after they were fenced or registered.
+fn running_brokers<'a>(
     cluster: &ClusterCondition<'_>,
-    evidence: &BrokerEvidence,
+    request_times: impl Iterator<Item = (&'a BrokerId, &'a Millis)>,
 ) -> BTreeSet<BrokerId> {
-    let fetches = cluster.replicas.iter().map(|row| (&row.id, &row.last_fetch_ms));
-    let requests = fetches.chain(&evidence.heartbeat_times).filter(|(id, time)| {
+    let requests = request_times.filter(|(id, time)| {
         // The last requests of a broker that has shut down can follow its fencing.
         let broker = cluster.view.image.broker(**id);
         // A timestamp in the future is from a wrong clock, and does not show that the record has followed the request.

@@ -435,8 +435,9 @@ impl<'a> BrokerProblems<'a> {
         match self.image.broker(id) {
             _ if self.faults.refused.contains(&id) => RepairCause,
             None if is_running => RestartUnregisteredBrokers,
-            Some(broker) if is_running || !broker.fenced => WaitForBrokers,
+            Some(broker) if !broker.fenced => WaitForBrokers,
             _ if self.faults.failed_logins.contains(&id) => CorrectBrokerLogin,
+            Some(_) if is_running => WaitForBrokers,
             Some(broker) if self.has_commands && self.knows_only_former_addresses(broker) => {
                 SetBootstrapServers
             }
@@ -450,10 +451,10 @@ impl<'a> BrokerProblems<'a> {
 
     /// Whether nothing proves that a process of this broker runs. Any client on its host can cause a failed login.
     fn may_be_down(&self, id: BrokerId) -> bool {
-        matches!(
-            self.action_for(id),
-            StartBrokers | CheckBrokers | SetBootstrapServers | CorrectBrokerLogin
-        )
+        match self.action_for(id) {
+            CorrectBrokerLogin => !self.faults.running.contains(&id),
+            action => matches!(action, StartBrokers | CheckBrokers | SetBootstrapServers),
+        }
     }
 
     /// Whether the remedies for a lost broker apply. Only the active controller would see that the broker runs.
