@@ -7,11 +7,14 @@
 //! failed write, a log that cannot be applied) the process ends at once, because it could lose acknowledged
 //! data.
 
+mod broker_checks;
 mod broker_files;
 pub(crate) mod broker_listener_check;
 mod broker_sizes;
 pub(crate) mod creation_settings;
+mod failed_login_hosts;
 mod first_leadership;
+mod host_addresses;
 mod replica_log_client;
 mod replica_log_queries;
 pub(crate) mod certificate_reload;
@@ -429,12 +432,11 @@ fn start_background_tasks(
             Arc::clone(metrics),
         );
         quorum.fault().spawn_vital("the check for old controllers", old_controller_check);
-        let file_check = broker_listener_check::log_mismatched_brokers(
-            state_receiver.clone(),
-            Arc::clone(settings),
-        );
-        quorum.fault().spawn_vital("the check of the brokers' listener names", file_check);
     }
+    let file_and_login_check = broker_checks::check_brokers(context.clone());
+    quorum.fault().spawn_vital("the check of the brokers", file_and_login_check);
+    let host_lookups = failed_login_hosts::name_hosts_of_failed_logins(context.clone());
+    quorum.fault().spawn_vital("the look-up of hosts with failed logins", host_lookups);
     let certificate_check = certificate_reload::watch_certificates(
         security.clone(),
         Arc::clone(reload_certificates),

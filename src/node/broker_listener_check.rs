@@ -3,27 +3,65 @@
 //! Under a static quorum of Apache's controllers, a broker takes the addresses from its own file, and may have any name for the
 //! listener. YAKt's voters are in the metadata log. A broker prefers those, and selects a voter's address by the first of its own
 //! `controller.listener.names`. A running broker keeps its connections, so it may fail only at its next start.
+//!
+//! For the same reason, a broker on a cloned disk can join the original cluster, although its file names other controllers. A
+//! load balancer or a NAT looks the same from here. So a mismatch is a note, and no broker is refused for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use tokio::sync::watch;
-use tokio::time::sleep;
-
-use crate::feed::PublishedState;
-use crate::http::broker_configs::{BrokerFile, BrokerFileCache, BrokerFiles};
-use crate::ids::{BrokerId, Endpoint, is_loopback};
+use super::host_addresses::{HostAddresses, resolve_hosts};
+use crate::http::broker_configs::BrokerFileCache;
+use crate::ids::{BrokerId, Endpoint, Voter, is_loopback};
 use crate::image::Image;
-use crate::input_grammar::parse_addresses;
+use crate::input_grammar::{TypedAddress, parse_addresses};
 use crate::quorum::{BROKER_REPAIR_SECTION, configured_voter_endpoints};
 use crate::settings::Settings;
 use crate::settings::listeners::join;
+use crate::sockets::LOCALHOST;
 use crate::text_escaping::escape_line;
-use crate::text_phrases::nodes_text;
+use crate::text_phrases::{NAMED_MAX, first_few, nodes_text};
 
-/// How often a running node looks for a change of the voters.
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A longer value of a broker is not compared, because the status would quote it.
+const VALUE_BYTES_MAX: usize = 4_096;
+
+/// The values with which a broker finds the controllers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct QuorumKeys {
+    /// The first of its `controller.listener.names`.
+    listener_name: Option<String>,
+    bootstrap_servers: Option<String>,
+    voters: Option<String>,
+}
+
+/// The brokers that have each mismatch, which is the end of a sentence about them.
+type Mismatches = BTreeMap<String, Vec<BrokerId>>;
+
+impl QuorumKeys {
+    pub(super) const NAMES: [&str; 3] = [
+        "controller.listener.names",
+        "controller.quorum.bootstrap.servers",
+        "controller.quorum.voters",
+    ];
+
+    /// `file_value` gives the value of a key in the broker's file.
+    pub(super) fn read<'a>(file_value: impl Fn(&str) -> Option<&'a str>) -> Self {
+        let is_usable = |value: &&str| !value.trim().is_empty() && value.len() <= VALUE_BYTES_MAX;
+        let [names, bootstrap_servers, voters] =
+            Self::NAMES.map(|key| file_value(key).filter(is_usable));
+        Self {
+            listener_name: names.and_then(|it| it.split(',').next()).map(|it| it.trim().to_owned()),
+            bootstrap_servers: bootstrap_servers.map(str::to_owned),
+            voters: voters.map(str::to_owned),
+        }
+    }
+
+    /// The value that has the addresses, and those addresses.
+    fn addresses(&self) -> Option<(&str, Vec<TypedAddress>)> {
+        let text = self.bootstrap_servers.as_ref().or(self.voters.as_ref())?;
+        Some((text, parse_addresses(text).ok()?))
+    }
+}
 
 /// What the file of each broker must match after a take-over by the node with these settings.
 pub(crate) fn describe_requirement(settings: &Settings) -> String {
@@ -53,7 +91,14 @@ pub(crate) async fn check_before_take_over(
     }
     let mut files = BrokerFileCache::new(&Arc::new(settings.clone())).wait_for_files(image).await;
     files.retain(|id, _| is_checked(id));
-    let mut warnings = compare_files(&files, &voters);
+    let keys = files.iter().filter_map(|(id, file)| {
+        let file = file.as_ref().ok()?;
+        Some((*id, QuorumKeys::read(|key| file.entries.get(key)?.as_deref())))
+    });
+    let mismatches = compare_files(&keys.collect(), &voters, false).await;
+    let mut warnings: Vec<_> = (mismatches.iter())
+        .map(|(mismatch, ids)| format!("{} {mismatch}", Vec::from_iter(names(ids)).join(", ")))
+        .collect();
     brokers.retain(|id| !files.get(id).is_some_and(Result::is_ok));
     if let Some(first) = brokers.first() {
         let cause = match files.get(first) {
@@ -72,88 +117,116 @@ pub(crate) async fn check_before_take_over(
     warnings
 }
 
-/// Runs on a node that has replaced other controllers, until it stops. It checks at the start, and when the voters change.
-pub(super) async fn log_mismatched_brokers(
-    published: watch::Receiver<Arc<PublishedState>>,
-    settings: Arc<Settings>,
-) {
-    let cache = BrokerFileCache::new(&settings);
-    let mut checked_voters = Vec::new();
-    let mut logged_warnings = BTreeSet::new();
-    loop {
-        sleep(CHECK_INTERVAL).await;
-        let state = Arc::clone(&published.borrow());
-        let voters: Vec<_> =
-            state.quorum.voters.iter().map(|voter| voter.endpoints.clone()).collect();
-        if state.quorum.leader.is_none() || state.is_transferred() || voters == checked_voters {
-            continue;
-        }
-        let files = cache.wait_for_files(&state.image).await;
-        let warnings = BTreeSet::from_iter(compare_files(&files, &voters));
-        for warning in warnings.difference(&logged_warnings) {
-            tracing::warn!("a broker's file does not match the voters: {warning}");
-        }
-        (checked_voters, logged_warnings) = (voters, warnings);
-    }
-}
-
-/// One warning for all brokers with the same mismatch. `voters` has the endpoints of each voter.
-fn compare_files(files: &BrokerFiles, voters: &[Vec<Endpoint>]) -> Vec<String> {
-    let mut brokers_by_mismatch = BTreeMap::<String, Vec<BrokerId>>::new();
-    for (id, file) in files {
-        let Ok(file) = file else { continue };
-        let mismatches = [check_listener_name(file, voters), check_addresses(file, voters)];
-        for mismatch in mismatches.into_iter().flatten() {
-            brokers_by_mismatch.entry(mismatch).or_default().push(*id);
-        }
-    }
-    let warnings = brokers_by_mismatch.iter().map(|(mismatch, ids)| {
-        let brokers =
-            ids.iter().map(|id| format!("broker {}", id.0)).collect::<Vec<_>>().join(", ");
-        format!("{brokers} {}. See {BROKER_REPAIR_SECTION}", escape_line(mismatch))
+/// The notes about the files of brokers that have registered with these voters.
+pub(super) async fn check_running_brokers(
+    files: &BTreeMap<BrokerId, QuorumKeys>,
+    voters: &[Voter],
+) -> Vec<String> {
+    let voters: Vec<_> = voters.iter().map(|voter| voter.endpoints.clone()).collect();
+    let mismatches = compare_files(files, &voters, true).await;
+    let notes = mismatches.iter().take(NAMED_MAX).map(|(mismatch, ids)| {
+        format!("a broker's file does not match the voters: {} {mismatch}", first_few(names(ids)))
     });
-    warnings.collect()
+    notes.collect()
 }
 
-fn check_listener_name(file: &BrokerFile, voters: &[Vec<Endpoint>]) -> Option<String> {
-    let name = listener_name(file)?;
+fn names(brokers: &[BrokerId]) -> impl Iterator<Item = String> {
+    brokers.iter().map(|id| format!("broker {}", id.0))
+}
+
+/// `voters` has the endpoints of each voter. Names are resolved only if a file differs without that.
+async fn compare_files(
+    files: &BTreeMap<BrokerId, QuorumKeys>,
+    voters: &[Vec<Endpoint>],
+    have_registered: bool,
+) -> Mismatches {
+    let compare = |host_addresses: &HostAddresses| {
+        let mut mismatches = Mismatches::new();
+        for (id, file) in files {
+            let of_addresses = check_addresses(file, voters, host_addresses, have_registered);
+            for mismatch in check_listener_name(file, voters).into_iter().chain(of_addresses) {
+                mismatches.entry(escape_line(&mismatch).into_owned()).or_default().push(*id);
+            }
+        }
+        mismatches
+    };
+    let mismatches = compare(&HostAddresses::new());
+    if mismatches.is_empty() {
+        return mismatches;
+    }
+    let mut hosts: BTreeSet<_> = voters.iter().flatten().map(|it| it.host.clone()).collect();
+    for (_, addresses) in mismatches.values().flatten().filter_map(|id| files.get(id)?.addresses())
+    {
+        hosts.extend(addresses.into_iter().map(|address| address.host));
+    }
+    compare(&resolve_hosts(hosts).await)
+}
+
+fn check_listener_name(file: &QuorumKeys, voters: &[Vec<Endpoint>]) -> Option<String> {
+    let name = file.listener_name.as_ref()?;
     let voter = voters.iter().find(|endpoints| find_endpoint(endpoints, name).is_none())?;
     Some(format!(
         "will fail at the next restart, because a controller has no listener {name}. Set controller.listener.names={} \
-         there, also in the other keys that name the listener",
+         there, also in the other keys that name the listener. See {BROKER_REPAIR_SECTION}",
         voter.first()?.name
     ))
 }
 
-fn check_addresses(file: &BrokerFile, voters: &[Vec<Endpoint>]) -> Option<String> {
-    let name = listener_name(file)?;
-    let bootstrap_servers = file_value(file, "controller.quorum.bootstrap.servers");
-    let text = bootstrap_servers.or_else(|| file_value(file, "controller.quorum.voters"))?;
-    let known = parse_addresses(text).ok()?;
-    let is_doubtful = |endpoint: &&Endpoint| match bootstrap_servers {
-        // Bootstrap servers need not be the voters.
-        Some(_) => endpoint.is_loopback() && !known.iter().any(|it| is_loopback(&it.host)),
-        None => !known
-            .iter()
-            .any(|it| it.host.eq_ignore_ascii_case(&endpoint.host) && it.port == endpoint.port),
+fn check_addresses(
+    file: &QuorumKeys,
+    voters: &[Vec<Endpoint>],
+    host_addresses: &HostAddresses,
+    has_registered: bool,
+) -> Option<String> {
+    let (name, (text, known)) = (file.listener_name.as_ref()?, file.addresses()?);
+    let is_in_file =
+        |endpoint: &Endpoint| known.iter().any(|it| leads_to(it, endpoint, host_addresses));
+    let is_on_other_host = |endpoint: &Endpoint| {
+        endpoint.is_loopback() && !known.iter().any(|it| is_loopback(&it.host))
     };
     let endpoints = voters.iter().filter_map(|it| find_endpoint(it, name).or_else(|| it.first()));
-    let endpoints: Vec<_> = endpoints.filter(is_doubtful).collect();
+    let mut endpoints: Vec<_> = endpoints.collect();
+    if has_registered
+        && !endpoints.is_empty()
+        && !voters.iter().flatten().any(is_in_file)
+        && !endpoints.iter().any(|it| is_on_other_host(it))
+    {
+        return Some(format!(
+            "may belong to another cluster: the file there has {text}, but the controllers advertise {}. Stop a broker on a \
+             cloned disk at once, because its clients change this cluster: see \"Clone a cluster\" in docs/recover.md. If the \
+             addresses in the file lead to these controllers, as through a load balancer or a NAT, nothing needs to be done",
+            describe_addresses(&endpoints)
+        ));
+    }
+    // Bootstrap servers need not be the voters.
+    endpoints.retain(|it| match file.bootstrap_servers {
+        Some(_) => is_on_other_host(it),
+        None => !is_in_file(it),
+    });
     (!endpoints.is_empty()).then(|| {
         format!(
             "may fail at the next restart: the file there has {text}, but the controllers advertise {}. If a broker cannot \
-             reach that, correct advertised.listeners and controller.quorum.voters on the controllers",
+             reach that, correct advertised.listeners and controller.quorum.voters on the controllers. See {BROKER_REPAIR_SECTION}",
             describe_addresses(&endpoints)
         )
     })
 }
 
-fn file_value<'a>(file: &'a BrokerFile, key: &str) -> Option<&'a str> {
-    file.entries.get(key)?.as_deref().filter(|value| !value.trim().is_empty())
-}
-
-fn listener_name(file: &BrokerFile) -> Option<&str> {
-    file_value(file, "controller.listener.names")?.split(',').next().map(str::trim)
+/// Whether this address in a broker's file is that of the endpoint, perhaps under another name.
+fn leads_to(address: &TypedAddress, endpoint: &Endpoint, host_addresses: &HostAddresses) -> bool {
+    if address.port != endpoint.port {
+        return false;
+    }
+    if endpoint.is_loopback() {
+        // Two loopback addresses can belong to two clusters on one host. Any other name may mean this host only here.
+        let has_name = [&address.host, &endpoint.host].iter().any(|host| *host == LOCALHOST);
+        return address.host == endpoint.host || has_name && is_loopback(&address.host);
+    }
+    let addresses = host_addresses.get(&address.host).zip(host_addresses.get(&endpoint.host));
+    // A broker on the host of a controller can call it localhost.
+    is_loopback(&address.host)
+        || address.host.eq_ignore_ascii_case(&endpoint.host)
+        || addresses.is_some_and(|(in_file, of_endpoint)| !in_file.is_disjoint(of_endpoint))
 }
 
 fn find_endpoint<'a>(endpoints: &'a [Endpoint], name: &str) -> Option<&'a Endpoint> {
@@ -168,4 +241,49 @@ fn describe_addresses(endpoints: &[&Endpoint]) -> String {
         ""
     };
     addresses.join(", ") + note
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The first words of the mismatch of a registered broker with this value.
+    fn mismatch(key: &str, value: &str, voter_hosts: &[&str]) -> String {
+        let file = QuorumKeys::read(|name| match name.strip_prefix("controller.quorum.") {
+            Some(name) => (name == key).then_some(value),
+            None => Some("CONTROLLER"),
+        });
+        let endpoints = |host: &&str| {
+            vec![Endpoint { name: "CONTROLLER".into(), host: (*host).to_owned(), port: 9093 }]
+        };
+        let voters: Vec<_> = voter_hosts.iter().map(endpoints).collect();
+        let host_addresses = [("c1", 1), ("c2", 2), ("alias1", 1), ("192.0.2.2", 2), ("x1", 11)]
+            .map(|(host, number)| (host.to_owned(), [[192, 0, 2, number].into()].into()));
+        let text = check_addresses(&file, &voters, &host_addresses.into(), true);
+        text.unwrap_or_default().split(':').next().unwrap().to_owned()
+    }
+
+    #[test]
+    fn file_without_any_controller_is_told_from_other_names_for_them() {
+        let (foreign, doubtful) = ("may belong to another cluster", "may fail at the next restart");
+        let (remote, local): (&[_], &[_]) = (&["c1", "c2"], &["127.0.0.1"]);
+        for (key, value, voters, expected) in [
+            ("voters", "1@c1:9093,2@C2:9093", remote, ""),
+            ("voters", "1@alias1:9093,2@192.0.2.2:9093", remote, ""),
+            ("voters", "1@c1:9093,2@x2:9093", remote, doubtful),
+            ("voters", "1@x1:9093,2@x2:9093", remote, foreign),
+            ("voters", "1@c1:9193,2@c2:9193", remote, foreign),
+            ("voters", "1@localhost:9093", local, ""),
+            ("voters", "1@127.0.0.1:9193", local, foreign),
+            ("voters", "1@127.0.0.2:9093", local, foreign),
+            ("voters", "1@c1:9093", local, doubtful),
+            ("bootstrap.servers", "c2:9093", remote, ""),
+            ("bootstrap.servers", "x1:9093,alias1:9093", remote, ""),
+            ("bootstrap.servers", "localhost:9093", remote, ""),
+            ("bootstrap.servers", "x1:9093,x2:9093", remote, foreign),
+            ("bootstrap.servers", "c1:9093", local, doubtful),
+        ] {
+            assert_eq!(mismatch(key, value, voters), expected, "{key}={value}");
+        }
+    }
 }

@@ -36,7 +36,7 @@ const REPORTED_MAX: usize = 10;
 const LOGIN_OPTION: &str = " --command-config admin.properties";
 
 /// The kind of each finding, and its observation.
-type Observations = BTreeSet<(FindingKind, Explanation)>;
+pub(super) type Observations = BTreeSet<(FindingKind, Explanation)>;
 
 /// Runs until the node stops.
 pub(super) async fn watch_settings(
@@ -80,7 +80,7 @@ pub(super) async fn watch_settings(
 }
 
 /// Replaces the `reported` findings by the `current` ones, and logs those that are new.
-fn report(findings: &NodeFindings, reported: &mut Observations, current: Observations) {
+pub(super) fn report(findings: &NodeFindings, reported: &mut Observations, current: Observations) {
     for (kind, explanation) in reported.difference(&current) {
         findings.clear(*kind, &explanation.text);
     }

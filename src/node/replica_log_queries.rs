@@ -203,7 +203,7 @@ impl ReplicaLogQueries {
             tracing::warn!(
                 broker = broker.0,
                 %reason,
-                "cannot ask a broker for the logs of offline partitions; they are elected without a comparison"
+                "cannot ask a broker for the logs of offline partitions; `yakt status` says what they wait for"
             );
         }
         self.publish_answers(logs, has_changed);

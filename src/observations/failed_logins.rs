@@ -22,6 +22,16 @@ impl FailedLogins {
         }
     }
 
+    /// Lets the last failure from this address also count for a host name that has it.
+    pub(crate) fn add_name(&self, address: &str, name: &str) {
+        let hosts = lock(&self.0);
+        let times = (hosts.get(address).copied(), hosts.get(name).copied());
+        drop(hosts);
+        if let (Some(time), earlier_time) = times {
+            self.note(name, earlier_time.map_or(time, |it| it.max(time)));
+        }
+    }
+
     pub(crate) fn recent_hosts(&self, now: Ticks) -> BTreeSet<String> {
         let mut hosts = lock(&self.0);
         hosts.retain(|_, time| now.ms_since(*time) <= AGE_MS_MAX);

@@ -27,6 +27,8 @@ pub(crate) enum FindingKind {
     UnreachableAddress,
     /// TLS or the login of this node fails at a running voter.
     FailedLogin,
+    /// TLS or the login of this node fails at a running broker.
+    FailedLoginAtBrokers,
     /// The look-up of a host name is slow, or fails.
     NameResolution,
     /// The clock differs from those of the other voters, or has jumped.
@@ -39,7 +41,7 @@ pub(crate) enum FindingKind {
     FrequentElections,
     /// A setting has no effect, and records are less safe for it.
     IneffectiveSetting,
-    /// Another setting has no effect. `yakt status` shows that, and the cluster is healthy all the same.
+    /// Another setting has no effect, or may be a mistake. `yakt status` shows that, and the cluster is healthy all the same.
     Note,
 }
 

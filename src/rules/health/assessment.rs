@@ -267,7 +267,7 @@ impl HealthAssessment {
         }
         if !setting_notes.is_empty() {
             let note = format!(
-                "A setting of a controller has no effect, or differs from those of the others. {details}"
+                "A setting of a controller or a broker has no effect, or differs from those of the others. {details}"
             );
             notes.insert(0, NoteKind::OverriddenSetting.with_text(note));
             self.set_notes(notes);

@@ -138,6 +138,9 @@ problem_kinds! {
     FailedControllerLogins, "failed_controller_logins", Warning, "controller", VotersHaveNoFault, ControllerFault,
         "{n} unable to log in to a running voter",
         "Open connections go on, but the next election can fail.";
+    FailedLoginsAtBrokers, "failed_logins_at_brokers", Warning, "controller", VotersHaveNoFault, Independent,
+        "{n} unable to log in to running brokers",
+        "After an outage, such a controller cannot compare logs, so partitions can stay offline or lose records.";
     NameResolution, "name_resolution", Warning, "controller", VotersHaveNoFault, ControllerFault,
         "{n} waiting for DNS, or getting errors from it",
         "Known addresses stay in use, but a controller that moves or restarts may not find the others.";

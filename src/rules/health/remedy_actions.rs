@@ -79,6 +79,10 @@ remedy_actions! {
     CorrectControllerLogin, "correct_controller_login", Harmless,
         "Run {command} with the {file|files} of {controller}, and correct the certificate or the password that it names.",
         command: "yakt doctor FILE";
+    CorrectLoginAtBrokers, "correct_login_at_brokers", Harmless,
+        "Run {command} on {controller}, and correct the password or the certificate that it names. A changed file of \
+         yakt.moves.client.config needs no restart.",
+        command: "yakt doctor FILE";
     CorrectControllerIdentity, "correct_controller_identity", Harmless,
         "Check node.id, the data directory and the cluster id, also in /etc/default/yakt, of what runs at the {address|addresses} of {controller}.";
     MountControllerDisks, "mount_controller_disks", Harmless,

@@ -59,7 +59,7 @@ async fn start_broker(node: &Node, id: i32, bodies: Vec<Vec<u8>>) -> Arc<AtomicU
 }
 
 /// Responds with these bodies in turn, and then with the last one. Without any it never responds. Returns its port, and
-/// the number of its requests.
+/// the number of its requests. The check of each registration, which asks only for the voters, is not counted.
 pub(crate) async fn serve_bodies(bodies: Vec<Vec<u8>>) -> (u16, Arc<AtomicUsize>) {
     serve_bodies_at(TcpListener::bind("127.0.0.1:0").await.expect("a free port"), bodies)
 }
@@ -77,7 +77,8 @@ pub(crate) fn serve_bodies_at(
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut request = vec![0; stream.read_u32().await.expect("a frame") as usize];
             stream.read_exact(&mut request).await.expect("a request");
-            let index = counter.fetch_add(1, Ordering::SeqCst);
+            let is_check = String::from_utf8_lossy(&request).contains("controller.quorum.voters");
+            let index = counter.fetch_add(usize::from(!is_check), Ordering::SeqCst);
             if let Some(body) = bodies.get(index).or_else(|| bodies.last()) {
                 // The correlation id, and no tagged fields.
                 let frame = [&request[4..8], &[0], body].concat();

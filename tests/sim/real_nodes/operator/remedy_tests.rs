@@ -51,6 +51,7 @@ fn test_of(action: RemedyAction) -> RemedyTest {
         | CheckControllerPauses
         | UpgradeControllers
         | CorrectPolicy => RealProcesses("tests/it/remedies.rs"),
+        CorrectLoginAtBrokers => RealProcesses("tests/it/logins_at_brokers.rs"),
         StopOldControllers => RealProcesses("tests/it/recover.rs"),
         CorrectAdvertisedAddress | AllowInternalTopic => {
             RealProcesses("tests/it/health_evidence.rs")

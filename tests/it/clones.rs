@@ -1,0 +1,123 @@
+//! Controllers on copied directories send no broker to the original cluster, and the original names a cloned broker.
+
+use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::Path;
+
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+use kafka_protocol::messages::{FetchRequest, FetchResponse, UnregisterBrokerRequest};
+use testkit::node::{CLUSTER, Node, decode_response_body, encode_request, three_voter_configs};
+use testkit::ports::free_address;
+use tokio::runtime::Runtime;
+use yakt::ids::{BrokerId, METADATA_TOPIC_ID, Uuid};
+
+use crate::binary::{YAKT, start_standalone, successful_stdout, temp_directory, yakt_command};
+use crate::http::broker_configs::{FILE, describe_configs_body, serve_bodies};
+use crate::remedies::wait_until;
+use crate::requests::broker_registration;
+
+/// The first version whose response has the address of the leader.
+const FETCH_VERSION: i16 = 17;
+
+/// The response to a new broker that knows this epoch; `None` if the node closes the connection.
+fn fetch(node: &Node, epoch: i32) -> Option<FetchResponse> {
+    let partition = FetchPartition::default().with_current_leader_epoch(epoch);
+    let topic = FetchTopic::default()
+        .with_topic_id(METADATA_TOPIC_ID)
+        .with_partitions(vec![partition.with_last_fetched_epoch(0)]);
+    let request = FetchRequest::default()
+        .with_replica_state(ReplicaState::default().with_replica_id(BrokerId(101)))
+        .with_topics(vec![topic]);
+    let frame = encode_request(&request, FETCH_VERSION);
+    let mut socket = TcpStream::connect(node.kafka_address()).unwrap();
+    socket.write_all(&[&(frame.len() as u32).to_be_bytes()[..], &frame].concat()).ok()?;
+    let mut length = [0; 4];
+    socket.read_exact(&mut length).ok()?;
+    let mut response = vec![0; u32::from_be_bytes(length) as usize];
+    socket.read_exact(&mut response).ok()?;
+    Some(decode_response_body(response.into(), FETCH_VERSION))
+}
+
+/// Asks until each node has named a leader at one of these addresses, and the leader has served a broker.
+fn assert_brokers_are_sent_only_to(nodes: &[Node], addresses: &[String]) {
+    let (mut naming_nodes, mut is_served) = (BTreeSet::new(), false);
+    wait_until(|| {
+        for (index, node) in nodes.iter().enumerate() {
+            let Some(response) = fetch(node, 0) else { continue };
+            let Some(leader) = response.node_endpoints.first() else { continue };
+            let address = format!("{}:{}", leader.host, leader.port);
+            assert!(addresses.contains(&address), "a broker is sent to {address}");
+            naming_nodes.insert(index);
+            let epoch = response.responses[0].partitions[0].current_leader.leader_epoch;
+            is_served |=
+                fetch(node, epoch).is_some_and(|it| it.responses[0].partitions[0].error_code == 0);
+        }
+        is_served && naming_nodes.len() == nodes.len()
+    });
+}
+
+#[test]
+fn quorum_at_new_addresses_names_no_former_one() {
+    let roots = [(); 3].map(|()| temp_directory());
+    for _ in 0..2 {
+        let (configs, addresses) = three_voter_configs();
+        let start =
+            |it: usize| Node::spawn(Path::new(YAKT), roots[it].path(), "info", &configs[it]);
+        let nodes = [0, 1, 2].map(start);
+        assert_brokers_are_sent_only_to(&nodes, &addresses);
+        nodes.iter().for_each(Node::wait_until_ready);
+        nodes.into_iter().for_each(Node::kill);
+    }
+}
+
+#[test]
+fn only_controller_at_a_new_address_does_not_name_its_former_one() {
+    let root = temp_directory();
+    for address in [free_address(), free_address()] {
+        let keys =
+            format!("listeners=CONTROLLER://{address}\ncontroller.quorum.voters=3000@{address}");
+        let nodes = [start_standalone(root.path(), "info", &keys)];
+        assert_brokers_are_sent_only_to(&nodes, &[address]);
+        nodes.into_iter().for_each(Node::kill);
+    }
+}
+
+#[test]
+fn status_names_a_broker_whose_file_has_other_controllers() {
+    let (root, address, runtime) = (temp_directory(), free_address(), Runtime::new().unwrap());
+    let keys = format!(
+        "listeners=CONTROLLER://{address}\ncontroller.quorum.voters=3000@{address}\n\
+         broker.session.timeout.ms=600000\nyakt.crash.detection.enable=false"
+    );
+    let node = start_standalone(root.path(), "info", &keys);
+    let start_broker = |id: i32, key: &str, value: &str| {
+        let file = [("controller.listener.names", "CONTROLLER", FILE), (key, value, FILE)];
+        let (port, _) = runtime.block_on(serve_bodies(vec![describe_configs_body(&file)]));
+        let mut request = broker_registration(id, CLUSTER, Uuid::from_u128(port.into()));
+        (request.listeners[0].host, request.listeners[0].port) = ("127.0.0.1".into(), port);
+        node.start_broker(&request);
+    };
+    let status = || {
+        let output = yakt_command(root.path(), &["status", &address]).output();
+        successful_stdout(output.unwrap()).split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    let (voters, servers) = ("controller.quorum.voters", "controller.quorum.bootstrap.servers");
+    let clone_address = free_address();
+    start_broker(1, servers, &address.replace("127.0.0.1", "localhost"));
+    start_broker(2, voters, &format!("3000@{clone_address}"));
+    start_broker(3, servers, &clone_address);
+    for id in [2, 3] {
+        let note = format!("broker {id} may belong to another cluster: the file there has");
+        node.wait_for_log(&note);
+        node.wait_for_response_text("/v1/health", &note);
+        assert!(status().contains(&note), "{}", status());
+    }
+    let text = status();
+    assert!(!text.contains("broker 1 ") && text.ends_with("Cluster is healthy."), "{text}");
+
+    // The original broker takes the place of its clone.
+    node.send_request(&UnregisterBrokerRequest::default().with_broker_id(BrokerId(2)), 0);
+    start_broker(2, voters, &format!("3000@{address}"));
+    wait_until(|| !node.http_get("/v1/health").contains("broker 2 may"));
+}
