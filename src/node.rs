@@ -15,6 +15,7 @@ pub(crate) mod creation_settings;
 mod failed_login_hosts;
 mod first_leadership;
 mod host_addresses;
+mod quorum_at_address;
 mod replica_log_client;
 mod replica_log_queries;
 pub(crate) mod certificate_reload;
@@ -433,7 +434,7 @@ fn start_background_tasks(
         );
         quorum.fault().spawn_vital("the check for old controllers", old_controller_check);
     }
-    let file_and_login_check = broker_checks::check_brokers(context.clone());
+    let file_and_login_check = broker_checks::check_brokers(context.clone(), security.clone());
     quorum.fault().spawn_vital("the check of the brokers", file_and_login_check);
     let host_lookups = failed_login_hosts::name_hosts_of_failed_logins(context.clone());
     quorum.fault().spawn_vital("the look-up of hosts with failed logins", host_lookups);

@@ -42,6 +42,8 @@ pub(crate) struct NodeObservations {
     pub(crate) broker_listeners: BrokerListeners,
     /// `None` until a broker has been asked for its sizes.
     pub(crate) broker_measurement: Mutex<Option<BrokerMeasurement>>,
+    /// The running brokers whose files name the controllers of another quorum that runs.
+    pub(crate) brokers_of_other_quorums: Mutex<Vec<BrokerId>>,
     pub(crate) ended_processes: EndedProcesses,
     /// The principals whose broker requests were accepted, and those whose requests the ACLs denied.
     pub(crate) broker_logins: BrokerLogins,

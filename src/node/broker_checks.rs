@@ -17,7 +17,7 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::broker_listener_check::{QuorumKeys, check_running_brokers};
+use super::broker_listener_check::{FileFindings, QuorumKeys, check_running_brokers};
 use super::ineffective_settings::{Observations, report};
 use crate::api::message_schemas::CONFIGS_RESPONSE;
 use crate::client::broker_client::BrokerConnector;
@@ -25,6 +25,7 @@ use crate::client::broker_requests::send_checked;
 use crate::http::HttpContext;
 use crate::ids::{BrokerEpoch, BrokerId, ConfigKind, Voter};
 use crate::image::{BrokerRegistration, Image};
+use crate::locks::lock;
 use crate::observations::node_findings::{FindingKind, NodeFindings};
 use crate::rules::configs::ConfigSource;
 use crate::security::{ConnectionSecurity, HandshakeRejection};
@@ -47,8 +48,8 @@ const RETRY_DELAY_MIN: Duration = Duration::from_secs(2);
 const REFUSALS_MIN: u32 = 2;
 /// Refusals are forgotten after this many attempts in a row that show nothing.
 const SILENCES_MAX: u32 = 3;
-/// The files are compared with the voters again after this time, because a look-up of a name may have failed.
-const COMPARISON_INTERVAL: Duration = Duration::from_secs(60);
+/// The files are compared with the voters again after this time, because a look-up or a request may have failed.
+const COMPARISON_INTERVAL: Duration = Duration::from_secs(30);
 const DESCRIBE_CONFIGS_VERSION: i16 = 4;
 
 /// What one request has shown.
@@ -83,12 +84,13 @@ struct FileComparison {
     made_at: Option<Instant>,
     files: BTreeMap<BrokerId, QuorumKeys>,
     voters: Arc<Vec<Voter>>,
-    warnings: Vec<String>,
+    findings: FileFindings,
 }
 
-/// Runs until the node stops.
-pub(super) async fn check_brokers(context: HttpContext) {
-    let (settings, findings) = (&context.settings, &context.health.observations().findings);
+/// Runs until the node stops. `quorum_security` is that of its connections to other controllers.
+pub(super) async fn check_brokers(context: HttpContext, quorum_security: ConnectionSecurity) {
+    let (settings, observations) = (&context.settings, context.health.observations());
+    let findings = &observations.findings;
     let (mut checks, mut comparison) = (BrokerChecks::default(), FileComparison::default());
     let mut reported_notes = Observations::new();
     let mut connector = BrokerConnector::from_settings(settings);
@@ -120,9 +122,11 @@ pub(super) async fn check_brokers(context: HttpContext) {
             connector = BrokerConnector::from_settings(settings);
         }
         checks.report_refusals(findings);
-        comparison.update(&checks, voters).await;
+        comparison.update(&checks, voters, &quorum_security).await;
+        lock(&observations.brokers_of_other_quorums)
+            .clone_from(&comparison.findings.brokers_of_other_quorums);
         let denial = checks.describe_denials().filter(|_| settings.added().compares_logs);
-        let notes = comparison.warnings.iter().cloned().chain(denial);
+        let notes = comparison.findings.notes.iter().cloned().chain(denial);
         report(
             findings,
             &mut reported_notes,
@@ -248,15 +252,20 @@ impl BrokerCheck {
 }
 
 impl FileComparison {
-    async fn update(&mut self, checks: &BrokerChecks, voters: Arc<Vec<Voter>>) {
+    async fn update(
+        &mut self,
+        checks: &BrokerChecks,
+        voters: Arc<Vec<Voter>>,
+        security: &ConnectionSecurity,
+    ) {
         let files = checks.0.iter().filter_map(|(id, check)| Some((id, check.keys.as_ref()?)));
         let is_recent = self.made_at.is_some_and(|it| it.elapsed() < COMPARISON_INTERVAL);
         if is_recent && voters == self.voters && files.clone().eq(&self.files) {
             return;
         }
         let files = files.map(|(id, keys)| (*id, keys.clone())).collect();
-        let warnings = check_running_brokers(&files, &voters).await;
-        *self = Self { made_at: Some(Instant::now()), files, voters, warnings };
+        let findings = check_running_brokers(&files, &voters, security).await;
+        *self = Self { made_at: Some(Instant::now()), files, voters, findings };
     }
 }
 

@@ -4,18 +4,23 @@
 //! listener. YAKt's voters are in the metadata log. A broker prefers those, and selects a voter's address by the first of its own
 //! `controller.listener.names`. A running broker keeps its connections, so it may fail only at its next start.
 //!
-//! For the same reason, a broker on a cloned disk can join the original cluster, although its file names other controllers. A
-//! load balancer or a NAT looks the same from here. So a mismatch is a note, and no broker is refused for it.
+//! For the same reason, a broker on a cloned disk can join the original cluster, although its file names other controllers. The
+//! file of a broker behind a load balancer or a NAT looks the same. So a mismatch is only a note, unless another quorum answers
+//! at an address of the file. No broker is refused for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use futures::future::join_all;
+
 use super::host_addresses::{HostAddresses, resolve_hosts};
+use super::quorum_at_address::{FoundQuorum, find_quorum_at};
 use crate::http::broker_configs::BrokerFileCache;
 use crate::ids::{BrokerId, Endpoint, Voter, is_loopback};
 use crate::image::Image;
 use crate::input_grammar::{TypedAddress, parse_addresses};
 use crate::quorum::{BROKER_REPAIR_SECTION, configured_voter_endpoints};
+use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::settings::listeners::join;
 use crate::sockets::LOCALHOST;
@@ -24,6 +29,8 @@ use crate::text_phrases::{NAMED_MAX, first_few, nodes_text};
 
 /// A longer value of a broker is not compared, because the status would quote it.
 const VALUE_BYTES_MAX: usize = 4_096;
+/// Most addresses of one file that are asked for their quorum.
+const ASKED_ADDRESSES_MAX: usize = 3;
 
 /// The values with which a broker finds the controllers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,8 +41,24 @@ pub(super) struct QuorumKeys {
     voters: Option<String>,
 }
 
-/// The brokers that have each mismatch, which is the end of a sentence about them.
-type Mismatches = BTreeMap<String, Vec<BrokerId>>;
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct FileMismatch {
+    /// Whether the file has an address of a voter, or the mismatch is not about addresses.
+    knows_voters: bool,
+    /// The end of a sentence about the brokers.
+    text: String,
+}
+
+/// The brokers that have each mismatch.
+type Mismatches = BTreeMap<FileMismatch, Vec<BrokerId>>;
+
+/// What the files of the running brokers show.
+#[derive(Default)]
+pub(super) struct FileFindings {
+    pub(super) notes: Vec<String>,
+    /// The brokers whose files name the running controllers of another quorum.
+    pub(super) brokers_of_other_quorums: Vec<BrokerId>,
+}
 
 impl QuorumKeys {
     pub(super) const NAMES: [&str; 3] = [
@@ -97,7 +120,9 @@ pub(crate) async fn check_before_take_over(
     });
     let mismatches = compare_files(&keys.collect(), &voters, false).await;
     let mut warnings: Vec<_> = (mismatches.iter())
-        .map(|(mismatch, ids)| format!("{} {mismatch}", Vec::from_iter(names(ids)).join(", ")))
+        .map(|(mismatch, ids)| {
+            format!("{} {}", Vec::from_iter(names(ids)).join(", "), mismatch.text)
+        })
         .collect();
     brokers.retain(|id| !files.get(id).is_some_and(Result::is_ok));
     if let Some(first) = brokers.first() {
@@ -117,17 +142,40 @@ pub(crate) async fn check_before_take_over(
     warnings
 }
 
-/// The notes about the files of brokers that have registered with these voters.
+/// Checks brokers that have registered with these voters. `security` is that of this node towards other controllers.
 pub(super) async fn check_running_brokers(
     files: &BTreeMap<BrokerId, QuorumKeys>,
     voters: &[Voter],
-) -> Vec<String> {
-    let voters: Vec<_> = voters.iter().map(|voter| voter.endpoints.clone()).collect();
-    let mismatches = compare_files(files, &voters, true).await;
-    let notes = mismatches.iter().take(NAMED_MAX).map(|(mismatch, ids)| {
-        format!("a broker's file does not match the voters: {} {mismatch}", first_few(names(ids)))
-    });
-    notes.collect()
+    security: &ConnectionSecurity,
+) -> FileFindings {
+    let endpoints: Vec<_> = voters.iter().map(|voter| voter.endpoints.clone()).collect();
+    let mut findings = FileFindings::default();
+    for (mismatch, ids) in compare_files(files, &endpoints, true).await.into_iter().take(NAMED_MAX)
+    {
+        let mut addition = "";
+        if !mismatch.knows_voters {
+            let addresses = ids.first().and_then(|id| files.get(id)?.addresses());
+            let mut requests = Vec::new();
+            for it in addresses.into_iter().flat_map(|it| it.1).take(ASKED_ADDRESSES_MAX) {
+                requests.push(find_quorum_at(security, (it.host, it.port), voters));
+            }
+            addition = match join_all(requests).await.into_iter().max() {
+                Some(FoundQuorum::Own) => continue,
+                Some(FoundQuorum::Other) => {
+                    findings.brokers_of_other_quorums.extend(&ids);
+                    ". Another quorum answers at the addresses in the file"
+                }
+                Some(FoundQuorum::Unknown) | None => {
+                    ". If the addresses in the file lead to these controllers, as through a load balancer or a NAT, nothing \
+                     needs to be done"
+                }
+            };
+        }
+        let (brokers, text) = (first_few(names(&ids)), mismatch.text);
+        let note = format!("a broker's file does not match the voters: {brokers} {text}{addition}");
+        findings.notes.push(note);
+    }
+    findings
 }
 
 fn names(brokers: &[BrokerId]) -> impl Iterator<Item = String> {
@@ -145,7 +193,8 @@ async fn compare_files(
         for (id, file) in files {
             let of_addresses = check_addresses(file, voters, host_addresses, have_registered);
             for mismatch in check_listener_name(file, voters).into_iter().chain(of_addresses) {
-                mismatches.entry(escape_line(&mismatch).into_owned()).or_default().push(*id);
+                let text = escape_line(&mismatch.text).into_owned();
+                mismatches.entry(FileMismatch { text, ..mismatch }).or_default().push(*id);
             }
         }
         mismatches
@@ -162,14 +211,15 @@ async fn compare_files(
     compare(&resolve_hosts(hosts).await)
 }
 
-fn check_listener_name(file: &QuorumKeys, voters: &[Vec<Endpoint>]) -> Option<String> {
+fn check_listener_name(file: &QuorumKeys, voters: &[Vec<Endpoint>]) -> Option<FileMismatch> {
     let name = file.listener_name.as_ref()?;
     let voter = voters.iter().find(|endpoints| find_endpoint(endpoints, name).is_none())?;
-    Some(format!(
+    let text = format!(
         "will fail at the next restart, because a controller has no listener {name}. Set controller.listener.names={} \
          there, also in the other keys that name the listener. See {BROKER_REPAIR_SECTION}",
         voter.first()?.name
-    ))
+    );
+    Some(FileMismatch { knows_voters: true, text })
 }
 
 fn check_addresses(
@@ -177,7 +227,7 @@ fn check_addresses(
     voters: &[Vec<Endpoint>],
     host_addresses: &HostAddresses,
     has_registered: bool,
-) -> Option<String> {
+) -> Option<FileMismatch> {
     let (name, (text, known)) = (file.listener_name.as_ref()?, file.addresses()?);
     let is_in_file =
         |endpoint: &Endpoint| known.iter().any(|it| leads_to(it, endpoint, host_addresses));
@@ -191,12 +241,12 @@ fn check_addresses(
         && !voters.iter().flatten().any(is_in_file)
         && !endpoints.iter().any(|it| is_on_other_host(it))
     {
-        return Some(format!(
+        let text = format!(
             "may belong to another cluster: the file there has {text}, but the controllers advertise {}. Stop a broker on a \
-             cloned disk at once, because its clients change this cluster: see \"Clone a cluster\" in docs/recover.md. If the \
-             addresses in the file lead to these controllers, as through a load balancer or a NAT, nothing needs to be done",
+             cloned disk at once, because its clients change this cluster: see \"Clone a cluster\" in docs/recover.md",
             describe_addresses(&endpoints)
-        ));
+        );
+        return Some(FileMismatch { knows_voters: false, text });
     }
     // Bootstrap servers need not be the voters.
     endpoints.retain(|it| match file.bootstrap_servers {
@@ -204,11 +254,12 @@ fn check_addresses(
         None => !is_in_file(it),
     });
     (!endpoints.is_empty()).then(|| {
-        format!(
+        let text = format!(
             "may fail at the next restart: the file there has {text}, but the controllers advertise {}. If a broker cannot \
              reach that, correct advertised.listeners and controller.quorum.voters on the controllers. See {BROKER_REPAIR_SECTION}",
             describe_addresses(&endpoints)
-        )
+        );
+        FileMismatch { knows_voters: true, text }
     })
 }
 
@@ -260,7 +311,7 @@ mod tests {
         let host_addresses = [("c1", 1), ("c2", 2), ("alias1", 1), ("192.0.2.2", 2), ("x1", 11)]
             .map(|(host, number)| (host.to_owned(), [[192, 0, 2, number].into()].into()));
         let text = check_addresses(&file, &voters, &host_addresses.into(), true);
-        text.unwrap_or_default().split(':').next().unwrap().to_owned()
+        text.map(|it| it.text).unwrap_or_default().split(':').next().unwrap().to_owned()
     }
 
     #[test]

@@ -14,7 +14,7 @@ use yakt::ids::{BrokerId, METADATA_TOPIC_ID, Uuid};
 
 use crate::binary::{YAKT, start_standalone, successful_stdout, temp_directory, yakt_command};
 use crate::http::broker_configs::{FILE, describe_configs_body, serve_bodies};
-use crate::remedies::wait_until;
+use crate::remedies::{wait_for_remedy, wait_until};
 use crate::requests::broker_registration;
 
 /// The first version whose response has the address of the leader.
@@ -75,49 +75,81 @@ fn quorum_at_new_addresses_names_no_former_one() {
 fn only_controller_at_a_new_address_does_not_name_its_former_one() {
     let root = temp_directory();
     for address in [free_address(), free_address()] {
-        let keys =
-            format!("listeners=CONTROLLER://{address}\ncontroller.quorum.voters=3000@{address}");
-        let nodes = [start_standalone(root.path(), "info", &keys)];
+        let nodes = [start_controller_at(root.path(), &address)];
         assert_brokers_are_sent_only_to(&nodes, &[address]);
         nodes.into_iter().for_each(Node::kill);
     }
 }
 
-#[test]
-fn status_names_a_broker_whose_file_has_other_controllers() {
-    let (root, address, runtime) = (temp_directory(), free_address(), Runtime::new().unwrap());
+fn start_controller_at(root: &Path, address: &str) -> Node {
     let keys = format!(
         "listeners=CONTROLLER://{address}\ncontroller.quorum.voters=3000@{address}\n\
          broker.session.timeout.ms=600000\nyakt.crash.detection.enable=false"
     );
-    let node = start_standalone(root.path(), "info", &keys);
-    let start_broker = |id: i32, key: &str, value: &str| {
-        let file = [("controller.listener.names", "CONTROLLER", FILE), (key, value, FILE)];
-        let (port, _) = runtime.block_on(serve_bodies(vec![describe_configs_body(&file)]));
-        let mut request = broker_registration(id, CLUSTER, Uuid::from_u128(port.into()));
-        (request.listeners[0].host, request.listeners[0].port) = ("127.0.0.1".into(), port);
-        node.start_broker(&request);
-    };
-    let status = || {
-        let output = yakt_command(root.path(), &["status", &address]).output();
-        successful_stdout(output.unwrap()).split_whitespace().collect::<Vec<_>>().join(" ")
-    };
-    let (voters, servers) = ("controller.quorum.voters", "controller.quorum.bootstrap.servers");
-    let clone_address = free_address();
-    start_broker(1, servers, &address.replace("127.0.0.1", "localhost"));
-    start_broker(2, voters, &format!("3000@{clone_address}"));
-    start_broker(3, servers, &clone_address);
-    for id in [2, 3] {
-        let note = format!("broker {id} may belong to another cluster: the file there has");
-        node.wait_for_log(&note);
-        node.wait_for_response_text("/v1/health", &note);
-        assert!(status().contains(&note), "{}", status());
-    }
-    let text = status();
-    assert!(!text.contains("broker 1 ") && text.ends_with("Cluster is healthy."), "{text}");
+    start_standalone(root, "info", &keys)
+}
 
-    // The original broker takes the place of its clone.
-    node.send_request(&UnregisterBrokerRequest::default().with_broker_id(BrokerId(2)), 0);
-    start_broker(2, voters, &format!("3000@{address}"));
-    wait_until(|| !node.http_get("/v1/health").contains("broker 2 may"));
+/// Starts a broker whose file has this value of `controller.quorum.KEY`.
+fn start_broker(node: &Node, runtime: &Runtime, id: i32, key: &str, value: &str) {
+    let key = format!("controller.quorum.{key}");
+    let file = [("controller.listener.names", "CONTROLLER", FILE), (&key, value, FILE)];
+    let (port, _) = runtime.block_on(serve_bodies(vec![describe_configs_body(&file)]));
+    let mut request = broker_registration(id, CLUSTER, Uuid::from_u128(port.into()));
+    (request.listeners[0].host, request.listeners[0].port) = ("127.0.0.1".into(), port);
+    node.start_broker(&request);
+}
+
+/// The address of a proxy for this one.
+fn start_load_balancer(runtime: &Runtime, target: String) -> String {
+    let listener = runtime.block_on(tokio::net::TcpListener::bind("127.0.0.1:0")).unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    runtime.spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let mut server = tokio::net::TcpStream::connect(&target).await.unwrap();
+            tokio::io::copy_bidirectional(&mut client, &mut server).await.ok();
+        }
+    });
+    address
+}
+
+#[test]
+fn broker_whose_file_names_another_running_quorum_is_a_problem() {
+    let (roots, runtime) = ([(); 2].map(|()| temp_directory()), Runtime::new().unwrap());
+    let [address, clone_address] = [free_address(), free_address()];
+    let node = start_controller_at(roots[0].path(), &address);
+    let _clone = start_controller_at(roots[1].path(), &clone_address);
+    start_broker(&node, &runtime, 1, "voters", &format!("3000@{clone_address}"));
+    start_broker(&node, &runtime, 2, "bootstrap.servers", &clone_address);
+    start_broker(&node, &runtime, 3, "bootstrap.servers", &address);
+    wait_for_remedy(&node, "stop_cloned_broker", &[1, 2]);
+    node.wait_for_log("Another quorum answers at the addresses in the file");
+    let metrics = r#"yakt_problems{name="brokers_of_other_quorums",severity="warning"} 2"#;
+    node.wait_for_response_text("/metrics", metrics);
+
+    // The original brokers take the place of their clones.
+    for id in [1, 2] {
+        node.send_request(&UnregisterBrokerRequest::default().with_broker_id(BrokerId(id)), 0);
+        start_broker(&node, &runtime, id, "voters", &format!("3000@{address}"));
+    }
+    node.wait_for_response_text("/v1/health", r#""status":"healthy""#);
+    wait_until(|| !node.http_get("/v1/health").contains("another cluster"));
+}
+
+#[test]
+fn other_addresses_in_the_file_of_a_broker_leave_the_cluster_healthy() {
+    let (root, address, runtime) = (temp_directory(), free_address(), Runtime::new().unwrap());
+    let node = start_controller_at(root.path(), &address);
+    let load_balancer = start_load_balancer(&runtime, address.clone());
+    let alias = address.replace("127.0.0.1", "localhost");
+    start_broker(&node, &runtime, 1, "bootstrap.servers", &alias);
+    start_broker(&node, &runtime, 2, "bootstrap.servers", &load_balancer);
+    start_broker(&node, &runtime, 3, "voters", &format!("3000@{load_balancer}"));
+    // The controller cannot reach this address, so it does not know where it leads.
+    start_broker(&node, &runtime, 4, "bootstrap.servers", &free_address());
+    let note = "broker 4 may belong to another cluster: the file there has";
+    node.wait_for_response_text("/v1/health", note);
+    let output = yakt_command(root.path(), &["status", &address]).output();
+    let text = successful_stdout(output.unwrap()).split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(text.contains(note) && text.ends_with("Cluster is healthy."), "{text}");
+    assert_eq!(node.stop().matches("does not match the voters").count(), 1);
 }

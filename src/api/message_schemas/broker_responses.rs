@@ -1,7 +1,7 @@
-//! The schemas of the responses that a controller reads from brokers.
+//! The schemas of the responses that a controller reads from brokers, and from addresses that they name.
 
-use super::MessageSchema;
 use super::field_constructors::*;
+use super::{MessageSchema, SchemaField};
 use crate::ids::ApiKey;
 
 /// The response of DescribeLogDirs, version 4.
@@ -106,3 +106,24 @@ pub(crate) static TRANSACTIONS_RESPONSE: MessageSchema = MessageSchema::of(ApiKe
         structs("topics", &[string("topic"), array("partitions", INT32)]),
     ]),
 ]);
+
+/// The response of DescribeQuorum, version 2.
+#[rustfmt::skip]
+pub(crate) static QUORUM_RESPONSE: MessageSchema = MessageSchema::of(ApiKey::DescribeQuorum, 0, &[
+    int16("error_code"), string("error_message").nullable(),
+    structs("topics", &[
+        string("topic_name"),
+        structs("partitions", &[
+            int32("partition_index"), int16("error_code"), string("error_message").nullable(), int32("leader_id"),
+            int32("leader_epoch"), int64("high_watermark"),
+            structs("current_voters", REPLICA_STATE), structs("observers", REPLICA_STATE),
+        ]),
+    ]),
+    structs("nodes", &[int32("node_id"), structs("listeners", &[string("name"), string("host"), int16("port")])]),
+]);
+
+#[rustfmt::skip]
+const REPLICA_STATE: &[SchemaField] = &[
+    int32("replica_id"), uuid("replica_directory_id"), int64("log_end_offset"), int64("last_fetch_timestamp"),
+    int64("last_caught_up_timestamp"),
+];

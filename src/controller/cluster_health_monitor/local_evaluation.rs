@@ -215,6 +215,8 @@ impl HealthMonitor {
         let caller = Caller::internal();
         let view = view(&published_state, &self.settings, &caller, 0);
         let measurement = lock(&self.observations.broker_measurement).clone();
+        let brokers_of_other_quorums =
+            lock(&self.observations.brokers_of_other_quorums).iter().map(|id| id.0).collect();
         NodeReport {
             condition,
             denied_brokers: Vec::new(),
@@ -223,6 +225,7 @@ impl HealthMonitor {
             findings: self.observations.findings.all().into_iter().map(Into::into).collect(),
             divergence: published_state.divergence.as_deref().map(str::to_owned),
             failed_logins: self.brokers_with_failed_logins(&published_state),
+            brokers_of_other_quorums,
             defaults: health::protective_defaults(&self.settings),
             measurement,
             has_answered_fetch: false,

@@ -64,6 +64,7 @@ impl<'a> BrokerProblems<'a> {
             self.missing_replicas(UnderMinIsrPartitions, &partitions.under_min_isr),
             self.partitions_of_dropped_brokers(),
             self.shared_addresses(),
+            self.brokers_of_other_quorums(),
             self.isolated_leaders(),
             self.dropped_brokers(),
             self.flapping_brokers(),
@@ -213,6 +214,14 @@ impl<'a> BrokerProblems<'a> {
         });
         let ids: Vec<_> = brokers_by_addresses.values().flatten().copied().collect();
         Some(SharedBrokerAddresses.with_actions_at(&ids, &[CorrectBrokerAddress])?.state(facts))
+    }
+
+    /// A broker on a cloned disk follows the voters in its copy of the metadata log, whatever its file says.
+    fn brokers_of_other_quorums(&self) -> Option<Diagnosis> {
+        let reported = self.evidence.reports.iter().flat_map(|it| &it.brokers_of_other_quorums);
+        let is_active = |id: &BrokerId| self.image.broker(*id).is_some_and(|it| it.is_active());
+        let ids: BTreeSet<_> = reported.map(|id| BrokerId(*id)).filter(is_active).collect();
+        BrokersOfOtherQuorums.with_actions_at(&Vec::from_iter(ids), &[StopClonedBroker])
     }
 
     fn isolated_leaders(&self) -> Option<Diagnosis> {

@@ -57,6 +57,9 @@ pub(crate) struct NodeReport {
     /// The fenced brokers from whose hosts logins have lately failed.
     #[serde(default)]
     pub(crate) failed_logins: Vec<i32>,
+    /// The running brokers whose files name the controllers of another quorum that runs. Releases up to 0.7.0 send none.
+    #[serde(default)]
+    pub(crate) brokers_of_other_quorums: Vec<i32>,
     /// The keys of its file that protect records, with their values.
     #[serde(default)]
     pub(crate) defaults: BTreeMap<String, String>,

@@ -98,6 +98,9 @@ problem_kinds! {
     SharedBrokerAddresses, "shared_broker_addresses", Warning, "broker", BrokersWork, BrokerFault,
         "{n} advertising the same address as another broker",
         "Clients and followers can reach only one of them there.";
+    BrokersOfOtherQuorums, "brokers_of_other_quorums", Warning, "broker", BrokersWork, BrokerFault,
+        "{n} registered here, but configured for the controllers of another quorum",
+        "Clients that mean the other cluster change this one.";
     IsolatedLeaders, "isolated_leaders", Warning, "broker", BrokersWork, BrokerFault,
         "{n} leading partitions, but healthy followers cannot fetch from it", "";
     DroppedBrokers, "dropped_brokers", Warning, "broker", BrokersWork, BrokerFault,

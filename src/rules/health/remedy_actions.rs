@@ -169,6 +169,10 @@ remedy_actions! {
         "Compare advertised.listeners of {broker} with {its host|their hosts}. Correct each wrong file, and restart its broker \
          if {command} agrees. If it refuses, see docs/maintain.md.",
         command: STOP_CHECK;
+    StopClonedBroker, "stop_cloned_broker", Harmless,
+        "If {broker} {runs on a cloned disk, stop it|run on cloned disks, stop them} at once: see docs/recover.md. Otherwise \
+         correct the controllers in {its file, and restart it|their files, and restart each} if {command} agrees.",
+        command: STOP_CHECK;
     CheckRack, "check_rack", Harmless,
         "Check the power and the network of {broker}. Stop no broker of another rack meanwhile.",
         step: "Check the power and network of {broker}.";

@@ -52,6 +52,7 @@ fn test_of(action: RemedyAction) -> RemedyTest {
         | UpgradeControllers
         | CorrectPolicy => RealProcesses("tests/it/remedies.rs"),
         CorrectLoginAtBrokers => RealProcesses("tests/it/logins_at_brokers.rs"),
+        StopClonedBroker => RealProcesses("tests/it/clones.rs"),
         StopOldControllers => RealProcesses("tests/it/recover.rs"),
         CorrectAdvertisedAddress | AllowInternalTopic => {
             RealProcesses("tests/it/health_evidence.rs")
