@@ -64,7 +64,6 @@ fn kafka_3_config_values_are_accepted_until_newer_broker_registers() {
     let mixed_cluster = cluster_with_levels(&[21, 33]);
     for setting in [
         "segment.bytes=14",
-        "cleanup.policy=compact,compact",
         "message.downconversion.enable=false",
         "message.timestamp.difference.max.ms=0",
         "message.format.version=0.10.2",
@@ -74,6 +73,9 @@ fn kafka_3_config_values_are_accepted_until_newer_broker_registers() {
     ] {
         assert_eq!(alter_config_error(&old_cluster, setting), None, "{setting}");
         assert!(alter_config_error(&mixed_cluster, setting).is_some(), "{setting}");
+    }
+    for cluster in [&old_cluster, &mixed_cluster] {
+        assert_eq!(alter_config_error(cluster, "cleanup.policy=compact,compact"), None);
     }
     for setting in ["remote.copy.lag.ms=5", "internal.segment.bytes=100"] {
         assert!(
