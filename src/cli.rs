@@ -41,6 +41,7 @@ mod strays;
 mod tail;
 mod text_table;
 mod take_over;
+mod token;
 mod cluster_args;
 mod parse_arguments;
 pub(crate) mod voters;
@@ -52,6 +53,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use clap::{Args, FromArgMatches, Parser, Subcommand};
+use rustix::fs::Mode;
 
 use crate::admin::recovery::stopped_node;
 use crate::build_info::RELEASE_AND_COMMIT;
@@ -151,6 +153,11 @@ enum Command {
     /// Follows their metadata log, and changes nothing in the cluster. It needs ClusterAction and Describe on the cluster.
     /// The history is kept in ./yakt-observer, and contains credentials.
     Observe(observe::ObserveArgs),
+    /// Print the token that gives full access to the HTTP listeners of a running node or observer.
+    ///
+    /// Run it on the host of the node, as its user. Send the token as a Bearer token, or as the password of any user
+    /// name. It is valid at that node only, and until the node stops.
+    Token(token::TokenArgs),
     /// Print metadata changes as they happen, with the user who made them.
     Tail(tail::TailArgs),
     /// Print the metadata state or log as JSON, one record per line, without secrets.
@@ -356,7 +363,16 @@ pub fn main() -> ExitCode {
     code
 }
 
+/// The metadata and the configuration of a node have secrets, so only this user may read what a command creates. The
+/// exceptions write for other users: pages, replicas of a broker, and a shared directory whose backups are each private.
+fn make_new_files_private(command: Option<&Command>) {
+    if !matches!(command, Some(Command::Manual { .. } | Command::Strays(_) | Command::Backup(_))) {
+        rustix::process::umask(Mode::RWXG | Mode::RWXO);
+    }
+}
+
 fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<ExitCode> {
+    make_new_files_private(command.as_ref());
     match command {
         None => run::run_node(&run::RunArgs::default(), log)?,
         Some(Command::Run(args)) => run::run_node(&args, log)?,
@@ -374,6 +390,7 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::Moves(args)) => return moves::run_moves(&args),
         Some(Command::Policy(args)) => policy::run_policy(&args)?,
         Some(Command::Observe(args)) => observe::run_observe(&args, log)?,
+        Some(Command::Token(args)) => token::run_token(&args)?,
         Some(Command::Tail(args)) => tail::run_tail(&args)?,
         Some(Command::Dump(args)) => dump::run_dump(&args)?,
         Some(Command::Diff(args)) => return diff::run_diff(&args, log),

@@ -106,6 +106,22 @@ impl ChangeDescription {
     pub fn is_routine(&self) -> bool {
         is_routine(self.action) || is_bookkeeping(self, ChangeAuthor::Other)
     }
+
+    /// Whether it is the creation or the deletion of a topic, and has the topic's configuration.
+    pub(crate) fn includes_topic_configs(&self) -> bool {
+        matches!(self.action, "topic.create" | "topic.delete")
+            && !(self.values.is_empty() && self.before.is_empty())
+    }
+
+    /// Removes that configuration. In the text, it follows the name and the size of the topic.
+    pub(crate) fn remove_topic_configs(&mut self) {
+        let first_name = self.values.keys().next();
+        if let Some(end) = first_name.and_then(|name| self.text.find(&format!(", {name} "))) {
+            self.text.truncate(end);
+        }
+        self.values.clear();
+        self.before.clear();
+    }
 }
 
 /// Whether changes with this action are shown only on request.

@@ -3,7 +3,9 @@
 //! The node runs on a thread and a runtime of its own. So it works with any executor, it goes on while its caller blocks, and the
 //! end of that runtime ends all its tasks.
 
+use std::fs::{self, Permissions};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -177,6 +179,8 @@ impl NodeBuilder {
         settings.metadata_log_dir = self.directory;
         stopped_node::check_log_is_owned(&settings)?;
         let directory = node::open_directory(&mut settings, self.cluster_id.as_deref(), None)?;
+        // The log has secrets, and the umask belongs to the program. Only the owner of a directory can change its mode.
+        fs::set_permissions(&settings.metadata_log_dir, Permissions::from_mode(0o700)).ok();
         let cluster_id = settings.cluster_id.clone();
         Ok((RunningNode::start(settings, directory).await?, cluster_id))
     }

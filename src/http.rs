@@ -36,7 +36,8 @@ mod size_measurement;
 mod turn_queue;
 mod unknown_routes;
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context;
@@ -58,8 +59,10 @@ use crate::rules::maintenance::stop_check::StopReport;
 use crate::rules::moves::report::MovesReport;
 use crate::rules::offline_partitions::election_plan::ElectReport;
 use crate::rules::policy::report::PolicyReport;
+use crate::security::operator_token::{OperatorToken, TokenFiles};
 use crate::security::{ListenerSecurity, TokenValidator};
 use crate::settings::Settings;
+use crate::settings::listeners::HttpListener;
 use crate::sockets::BoundPort;
 
 pub use crate::released::functions::{audit_entries, parse_offset_or_time};
@@ -81,7 +84,9 @@ use openapi::Route;
 use response::HttpError;
 use unsupported_query_params::QueryCheck;
 
-/// Deltas and snapshots have everything that is in the log, including secrets.
+/// Each caller gets the changes that it may describe.
+const CHANGES: RouteAccess = Each(auth::reader_rights::PERMISSIONS);
+/// Snapshots have everything that is in the log, including secrets.
 const SECRETS: RouteAccess = Cluster(ApiKey::FetchSnapshot, Alter);
 
 /// All routes, in the order of the documentation: the path, the required permission, and the handler.
@@ -152,36 +157,36 @@ fn all_routes() -> Vec<Route> {
             .with_parameters(legacy::endpoints::BROKER_ID)
             .with_required_names(&["brokerId"])
             .with_response_type::<legacy::endpoints::MessageJson>(),
-        Route::post("/broker_mgmt", SECRETS, post(legacy::changed_records::post_broker_mgmt))
+        Route::post("/broker_mgmt", CHANGES, post(legacy::changed_records::post_broker_mgmt))
             .with_description("The records that changed since a time or an offset, by key, for brokers.")
             .mark_read_only()
             .with_body(legacy::changed_records::CURSOR, r#"{"timestamp": 1700000000.5}"#)
             .with_map_response::<legacy::record_json::RecordJson>(),
-        Route::post("/client_mgmt", SECRETS, post(legacy::changed_records::post_client_mgmt))
+        Route::post("/client_mgmt", CHANGES, post(legacy::changed_records::post_client_mgmt))
             .with_description("The same for clients: topics, partitions and brokers only.")
             .mark_read_only()
             .with_body(legacy::changed_records::CURSOR, r#"{"offset": 42}"#)
             .with_map_response::<legacy::record_json::RecordJson>(),
-        Route::get("/v1/deltas", SECRETS, get(v1::deltas::get_deltas))
+        Route::get("/v1/deltas", CHANGES, get(v1::deltas::get_deltas))
             .with_description("What changed after an offset or since a time, in the order of offsets.")
             .with_query::<v1::deltas::DeltasQuery>()
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::deltas::Deltas>(),
-        Route::get("/v1/audit", SECRETS, get(history::audit_trail::get_audit))
+        Route::get("/v1/audit", CHANGES, get(history::audit_trail::get_audit))
             .with_description("The audit trail: who changed what.")
             .with_query::<history::audit_trail::AuditQuery>()
             .with_response_type::<history::audit_trail::AuditJson>()
             .with_csv_format(csv_format::AUDIT),
-        Route::get("/v1/watch", SECRETS, get(history::watch_stream::get_watch_stream))
+        Route::get("/v1/watch", CHANGES, get(history::watch_stream::get_watch_stream))
             .with_description("New audit entries as server-sent events: hello, change, quorum, reset.")
             .with_query::<history::watch_stream::WatchQuery>()
             .with_bytes_response("text/event-stream"),
-        Route::get("/v1/diff", SECRETS, get(history::diff::get_diff))
+        Route::get("/v1/diff", CHANGES, get(history::diff::get_diff))
             .with_description("The differences between the states at two moments.")
             .with_query::<history::diff::DiffQuery>()
             .with_required_names(&["from"])
             .with_response_type::<history::diff::DiffJson>(),
-        Route::get("/v1/timeline", SECRETS, get(history::change_histogram::get_timeline))
+        Route::get("/v1/timeline", CHANGES, get(history::change_histogram::get_timeline))
             .with_description("The number of changes over time.")
             .with_query::<history::change_histogram::TimelineQuery>()
             .with_response_type::<history::change_histogram::TimelineJson>(),
@@ -370,8 +375,8 @@ fn all_routes() -> Vec<Route> {
         Route::get("/v1/snapshots/{id}", SECRETS, get(v1::cluster_quorum_snapshots::download_snapshot))
             .with_description(
                 "A snapshot as a Kafka checkpoint file. It contains credentials: 403 if \
-                 yakt.http.writes is false, or if no authorizer is set and the user is not in \
-                 super.users.",
+                 yakt.http.writes is false, or if no authorizer is set and the user who has logged \
+                 in is not in super.users.",
             )
             .with_bytes_response("application/octet-stream"),
         Route::get("/healthz", Nothing, get(health::get_healthz))
@@ -394,27 +399,31 @@ const MONITORING: [&str; 3] = ["/metrics", "/healthz", "/readyz"];
 
 /// The router for all routes. `token_validator` checks signed tokens.
 pub fn router(context: HttpContext, token_validator: TokenValidator) -> Router {
+    api_router(context, HttpAuthenticator::new(token_validator, OperatorToken::generate()))
+}
+
+fn api_router(context: HttpContext, authenticator: HttpAuthenticator) -> Router {
     let pages = Router::new()
         .route("/", get(console::get_console_page))
         .route("/console/{*name}", get(console::get_console_asset));
-    build_router(pages, all_routes(), context, token_validator)
+    build_router(pages, all_routes(), context, authenticator)
 }
 
 /// The router for metrics and health alone.
-fn monitoring_router(context: HttpContext, token_validator: TokenValidator) -> Router {
+fn monitoring_router(context: HttpContext, authenticator: HttpAuthenticator) -> Router {
     let mut routes = all_routes();
     routes.retain(|route| route.paths.iter().any(|path| MONITORING.contains(path)));
-    build_router(Router::new(), routes, context, token_validator)
+    build_router(Router::new(), routes, context, authenticator)
 }
 
 fn build_router(
     mut router: Router<HttpContext>,
     routes: Vec<Route>,
     context: HttpContext,
-    token_validator: TokenValidator,
+    authenticator: HttpAuthenticator,
 ) -> Router {
     let document = Arc::new(openapi::openapi_document(&routes));
-    let authenticator = Arc::new(HttpAuthenticator::new(token_validator));
+    let authenticator = Arc::new(authenticator);
     for route in routes {
         let check = Arc::new(route.query_check());
         let Route { paths, handler, access, .. } = route;
@@ -461,6 +470,7 @@ struct RouterShared {
 fn shared_extensions(context: &HttpContext) -> Extensions {
     let mut extensions = Extensions::new();
     extensions.insert(broker_configs::BrokerFileCache::new(&context.settings));
+    extensions.insert(auth::reader_rights::RightsCache::new(context));
     extensions.insert(size_measurement::SizeCache::new(context));
     extensions.insert(history::watch_stream::SharedLogReader::default());
     extensions.insert(history::state_at::PastStates::new(context));
@@ -516,6 +526,10 @@ pub struct HttpServer {
     addresses: Vec<SocketAddr>,
     shutdown_sender: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
+    operator_token: OperatorToken,
+    /// The first listener with all routes, as the programs of this machine reach its socket.
+    local_listener: Option<HttpListener>,
+    token_files: Option<TokenFiles>,
     _worker: Worker,
 }
 
@@ -557,8 +571,25 @@ impl HttpServer {
         &self.addresses
     }
 
+    /// The token that gives full access to these listeners.
+    pub fn operator_token(&self) -> &str {
+        self.operator_token.secret_text()
+    }
+
+    /// Keeps the token in this directory until the listeners stop. A controller must also run without that file.
+    pub(crate) fn publish_token(&mut self, directory: &Path) {
+        let Some(listener) = &self.local_listener else { return };
+        match self.operator_token.publish(directory, listener) {
+            Ok(files) => self.token_files = Some(files),
+            Err(error) => {
+                tracing::warn!("The token for HTTP is not available until a restart: {error:#}")
+            }
+        }
+    }
+
     /// Stops accepting connections, and returns when the running responses have ended.
     pub async fn stop(&mut self) {
+        self.token_files = None;
         // This fails if all listeners have ended already.
         let _ = self.shutdown_sender.send(true);
         for task in self.tasks.drain(..) {
@@ -592,11 +623,15 @@ pub async fn start(
     let listeners: Vec<_> = context.settings.all_http_listeners().cloned().collect();
     let api_listener_count = context.settings.yakt_http_listeners.len();
     let connection_count = Arc::clone(&context.metrics.http.connections);
+    let operator_token = OperatorToken::generate();
+    let authenticator =
+        || HttpAuthenticator::new(security.token_validator.clone(), operator_token.clone());
+    let first_is_tls = context.settings.yakt_http_listeners.first().map(|listener| listener.is_tls);
     let metrics_router = (listeners.len() > api_listener_count)
-        .then(|| monitoring_router(context.clone(), security.token_validator.clone()));
+        .then(|| monitoring_router(context.clone(), authenticator()));
     let router = match api_listener_count {
         0 => Router::new(),
-        _ => router(context, security.token_validator.clone()),
+        _ => api_router(context, authenticator()),
     };
     let worker = Worker::start()?;
     let connection_share = connections::connection_share(listeners.len());
@@ -621,5 +656,19 @@ pub async fn start(
             shutdown.clone(),
         )));
     }
-    Ok(HttpServer { addresses, shutdown_sender, tasks, _worker: worker })
+    let local_listener = first_is_tls.zip(addresses.first()).map(|(is_tls, address)| {
+        // A socket on all interfaces always accepts IPv4.
+        let ip =
+            if address.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address.ip() };
+        HttpListener { is_tls, host: ip.to_string(), port: address.port() }
+    });
+    Ok(HttpServer {
+        addresses,
+        shutdown_sender,
+        tasks,
+        operator_token,
+        local_listener,
+        token_files: None,
+        _worker: worker,
+    })
 }

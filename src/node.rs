@@ -230,7 +230,8 @@ impl RunningNode {
             security,
             Some(Arc::new(creation_settings::BrokerAccess::new(&settings, broker_files))),
         )?;
-        let http_server = http::start(http_ports, context.clone(), https).await?;
+        let mut http_server = http::start(http_ports, context.clone(), https).await?;
+        http_server.publish_token(&settings.metadata_log_dir);
         let start_line = start_line::log_when_started(quorum.note_listening(), context.clone());
         quorum.fault().spawn_vital("the wait for the start", start_line);
         Ok(Self {

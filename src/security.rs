@@ -6,6 +6,8 @@
 mod bearer_tokens;
 mod peer_public_keys;
 mod dial;
+pub(crate) mod operator_token;
+pub(crate) mod own_listener;
 mod own_certificate;
 pub(crate) mod http_exchange;
 pub mod identity_provider;
@@ -190,6 +192,15 @@ impl ConnectionSecurity {
     pub(crate) fn sends_secret(&self) -> bool {
         let sasl = self.at(&self.0.default_listener).sasl;
         sasl.is_some_and(|keys| keys.outbound.is_some() && !keys.logs_in_by_scram())
+    }
+
+    /// Whether a connection to others has a login: SASL, or a certificate.
+    pub(crate) fn logs_in(&self) -> bool {
+        let default_security = self.at(&self.0.default_listener);
+        default_security.sasl.is_some()
+            || default_security
+                .tls
+                .is_some_and(|tls| tls.client().client_auth_cert_resolver.has_certs())
     }
 
     /// Whether a connection to others logs in with SCRAM.

@@ -13,6 +13,7 @@ pub mod jaas;
 pub mod jaas_file;
 pub mod listener_security;
 mod https;
+mod login_requirement;
 pub(crate) mod image_variables;
 pub mod supported_keys;
 pub mod security_keys;
@@ -208,6 +209,8 @@ with_defaults! {
         /// `yakt.http.writes`: whether HTTP accepts writes; by default only plain HTTP on loopback. See
         /// [`Self::takes_writes`].
         pub yakt_http_writes: bool = true,
+        /// Whether this process is `yakt observe`, and logs in at the controllers that it reads.
+        pub observer_logs_in: bool = false,
         /// `yakt.http.console`: whether the web console is enabled.
         pub yakt_http_console: bool = true,
         /// `yakt.cluster.name`: what people call this cluster.

@@ -71,7 +71,7 @@ mod tests {
     use crate::cli::parse_arguments::{command_line_parser, parse_arguments};
 
     /// The commands that change neither a cluster nor a file.
-    const ONLY_READ: &str = "doctor random-uuid info status tail diff dump grafana can-stop completions licenses version";
+    const ONLY_READ: &str = "doctor random-uuid info token status tail diff dump grafana can-stop completions licenses version";
 
     #[test]
     fn help_of_each_command_that_changes_something_ends_with_a_valid_example() {

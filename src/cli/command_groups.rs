@@ -6,7 +6,7 @@ use clap::Command;
 
 /// The headings, with their commands in the order of the list.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Set up and start", &["run", "doctor", "format", "random-uuid", "info"]),
+    ("Set up and start", &["run", "doctor", "format", "random-uuid", "info", "token"]),
     ("Health and history", &["status", "observe", "tail", "diff", "dump", "grafana", "report"]),
     ("Topic policies", &["policy"]),
     ("Broker maintenance", &["can-stop", "demote"]),

@@ -7,8 +7,9 @@ use anyhow::Result;
 use super::{load_settings, print_to_stderr};
 use crate::admin::inspect::MetadataSource;
 use crate::client::cluster_address::ClusterAddress;
-use crate::client::http_client::HttpClient;
+use crate::client::http_client::{HttpClient, WITHHELD_LOGIN_TEXT};
 use crate::client::kafka_client::BootstrapControllers;
+use crate::format::directory_locks::lock_owner;
 use crate::http::OffsetOrTime;
 use crate::ids::{Millis, Offset};
 use crate::input_grammar::{TypedTime, parse_time};
@@ -32,7 +33,20 @@ impl HistorySource {
         location: Option<&str>,
         command_config: Option<&Path>,
     ) -> Result<Self> {
+        let source = Box::pin(Self::find(location, command_config)).await?;
+        if let Self::Http(client) = &source
+            && client.withholds_login()
+        {
+            print_warning(&format!("{client} is asked as User:ANONYMOUS: {WITHHELD_LOGIN_TEXT}"));
+        }
+        Ok(source)
+    }
+
+    async fn find(location: Option<&str>, command_config: Option<&Path>) -> Result<Self> {
         let defaults = Settings::default();
+        if let Some(client) = location.and_then(|path| operator_client(Path::new(path))) {
+            return Ok(Self::Http(Box::new(client)));
+        }
         match location {
             Some(location) if !ClusterAddress::is_path(location) => {
                 match ClusterAddress::detect_protocol(location, command_config).await? {
@@ -75,9 +89,7 @@ impl HistorySource {
         if MetadataSource::is_stopped(settings) {
             return Ok(Self::Log(MetadataSource::open(None, command_config, settings).await?));
         }
-        if let Ok(client) = HttpClient::at(None, command_config, settings)
-            && client.get("/healthz").await.is_ok()
-        {
+        if let Some(client) = node_http_client(settings, command_config).await {
             return Ok(Self::Http(Box::new(client)));
         }
         Self::from_controllers(
@@ -107,6 +119,31 @@ impl HistorySource {
         ));
         Ok(Self::Log(source))
     }
+}
+
+/// The HTTP listener of the node with these settings, if it admits this command. The user in `command_config` comes before
+/// the operator's token, and the token before the node's own login.
+pub(super) async fn node_http_client(
+    settings: &Settings,
+    command_config: Option<&Path>,
+) -> Option<HttpClient> {
+    let operator = operator_client(&settings.metadata_log_dir);
+    let user = HttpClient::at(None, command_config, settings).ok();
+    let is_user_first =
+        command_config.is_some() && user.as_ref().is_some_and(|user| !user.withholds_login());
+    let clients = if is_user_first { [user, operator] } else { [operator, user] };
+    for client in clients.into_iter().flatten() {
+        if client.is_admitted().await {
+            return Some(client);
+        }
+    }
+    None
+}
+
+/// A client with the token in this directory, if a process of this machine uses it. A copy of a directory has the token
+/// of another machine, which must not be sent to a program on this one.
+fn operator_client(directory: &Path) -> Option<HttpClient> {
+    lock_owner(directory).and_then(|_| HttpClient::as_operator(directory).ok())
 }
 
 /// Prints a warning of one line.

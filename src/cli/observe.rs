@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use rustix::fs::Mode;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::cluster_args::ClusterArgs;
@@ -45,12 +44,11 @@ pub(super) struct ObserveArgs {
 /// Runs until SIGTERM or SIGINT.
 pub(super) fn run_observe(args: &ObserveArgs, log: &StderrLog) -> Result<()> {
     let controllers = args.cluster.bootstrap_controllers()?;
-    let settings = observer_settings(args)?;
+    let observer_logs_in = controllers.security.logs_in();
+    let settings = Settings { observer_logs_in, ..observer_settings(args)? };
     let runtime = worker_threads::start_node_workers()?;
     state_log::survive_sigquit(&runtime)?;
     drop(start_logging(&settings, log.clone()));
-    // The log holds credentials.
-    rustix::process::umask(Mode::RWXG | Mode::RWXO);
     run_and_shut_down(runtime, async {
         let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
         let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
@@ -106,7 +104,9 @@ async fn observe(
         state_log::listen_for_sigquit()?,
         published.clone(),
     ));
-    let http = start_observer_http(published, Arc::clone(&settings), clock, observations).await?;
+    let mut http =
+        start_observer_http(published, Arc::clone(&settings), clock, observations).await?;
+    http.publish_token(&settings.metadata_log_dir);
     let age_watcher = publisher.clone();
     tokio::spawn(async move { age_watcher.watch_age().await });
     let started =

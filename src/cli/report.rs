@@ -16,7 +16,7 @@ use hyper::Method;
 use serde_json::Value;
 
 use super::cluster_args::ClusterArgs;
-use super::history_source::print_warning;
+use super::history_source::{node_http_client, print_warning};
 use super::status::status_text;
 use super::{block_on, environment_variables, kafka_config_keys, load_settings, print_line};
 use crate::admin::inspect::format_without_secrets;
@@ -183,8 +183,7 @@ fn find_http_client(cluster: &ClusterArgs, settings: Option<&Settings>) -> Resul
         return Ok(client);
     }
     if let Some(settings) = settings
-        && let Ok(client) = HttpClient::at(None, cluster.command_config(), settings)
-        && block_on(client.get("/healthz"))?.is_ok()
+        && let Some(client) = block_on(node_http_client(settings, cluster.command_config()))?
     {
         return Ok(client);
     }

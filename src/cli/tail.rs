@@ -27,8 +27,8 @@ const SILENCE_WARNING_TIME: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, Args)]
 pub(super) struct TailArgs {
-    /// An address of a node, which is followed; or a controller's directory or a .log file of Kafka's, which is printed
-    /// to its end. A properties file without a filter means -c FILE --until now. By default the node that the
+    /// An address or the directory of a running node or observer, which is followed; or a stopped controller's directory or
+    /// a .log file of Kafka's, which is printed to its end. A properties file without a filter means -c FILE --until now. By default the node that the
     /// environment variables configure, or a node with default settings on this machine.
     #[arg(value_name = "HOST:PORT,...|FILE|DIR", conflicts_with = "bootstrap_controller")]
     at: Option<String>,

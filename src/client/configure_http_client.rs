@@ -1,5 +1,8 @@
 //! Configures an [`HttpClient`] for a command: the listener, TLS and the login, from the command's options or
 //! the node's settings.
+//!
+//! HTTP carries a password or a token as it is. So without TLS a login is sent only if Kafka's protocol would send it
+//! in the same way, and only to an address on loopback that the user or a controller has named.
 
 use std::path::Path;
 
@@ -9,6 +12,7 @@ use super::http_client::{HttpClient, HttpClientCredentials};
 use super::kafka_client;
 use crate::ids::is_loopback;
 use crate::security::ConnectionSecurity;
+use crate::security::operator_token::OperatorToken;
 use crate::settings::listener_security::ListenerSecurityKeys;
 use crate::settings::listeners::parse_http;
 use crate::settings::sasl::OutboundLogin;
@@ -45,17 +49,29 @@ impl HttpClient {
                     .sasl,
             },
         };
+        let is_sent_in_clear =
+            keys.tls.is_none() && !keys.sasl.as_ref().is_some_and(|sasl| sasl.logs_in_by_scram());
+        let may_send_login = listener.is_tls
+            || (is_sent_in_clear && address.is_some() && is_loopback(&listener.host));
         keys.tls = keys.tls.filter(|_| listener.is_tls);
         ensure!(
             keys.tls.is_some() || !listener.is_tls,
             "{listener} uses TLS: name a properties file with a trust store as --command-config"
         );
-        // Over plain HTTP others could read the credentials, and the node would refuse them.
-        let is_private = listener.is_tls || is_loopback(&listener.host);
-        let credentials =
-            HttpClientCredentials::from_security_keys(&keys).transpose()?.filter(|_| is_private);
+        let credentials = match HttpClientCredentials::from_security_keys(&keys).transpose()? {
+            Some(_) if !may_send_login => Some(HttpClientCredentials::Withheld),
+            credentials => credentials,
+        };
         let tls = ListenerSecurityKeys { tls: keys.tls, sasl: None };
         Ok(Self::new(listener, ConnectionSecurity::to_dial(String::new(), &tls)?, credentials))
+    }
+
+    /// The node or the observer that runs in this directory, with the operator's token. The caller must know that it runs
+    /// on this machine.
+    pub(crate) fn as_operator(directory: &Path) -> Result<Self> {
+        let (_, listener) = OperatorToken::read_with_listener(directory)?;
+        let credentials = HttpClientCredentials::Operator(directory.to_owned());
+        Ok(Self::new(listener, ConnectionSecurity::none(), Some(credentials)))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io::Write;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,9 +18,11 @@ use super::awaited_responses::AwaitedResponse;
 use crate::ids::Endpoint;
 pub(crate) use crate::security::http_exchange::next_chunk;
 use crate::security::http_exchange::send_request;
-use crate::security::{ConnectionSecurity, LoginTokenSource};
-use crate::settings::listeners::HttpListener;
+use crate::security::operator_token::OperatorToken;
+use crate::security::{ConnectionSecurity, LoginTokenSource, own_listener};
+use crate::settings::listeners::{HttpListener, join};
 use crate::settings::sasl::LoginCredentials;
+use crate::sockets::ConnectionStream;
 
 /// Timeout of a connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -29,6 +32,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) const TEXT_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// An error shows this much of a body that is not JSON.
 const ERROR_CHARS_MAX: usize = 200;
+/// What a command says about [`HttpClientCredentials::Withheld`].
+pub(crate) const WITHHELD_LOGIN_TEXT: &str =
+    "the login is not sent over HTTP, because it would be unencrypted";
 
 /// A client for a node's HTTP listener.
 pub struct HttpClient {
@@ -43,6 +49,10 @@ pub(super) enum HttpClientCredentials {
     Token(Arc<LoginTokenSource>),
     /// The token of a service account.
     ServiceAccount(Vec<u8>),
+    /// The token in this directory. It is read for each request, because a restart replaces it.
+    Operator(PathBuf),
+    /// A login that this listener must not get.
+    Withheld,
 }
 
 /// A response that refuses the request.
@@ -78,6 +88,19 @@ impl HttpClient {
         Self { credentials: None, ..self }
     }
 
+    /// Whether the client's settings have a login that is not sent, because the connection does not protect it.
+    pub(crate) fn withholds_login(&self) -> bool {
+        matches!(self.credentials, Some(HttpClientCredentials::Withheld))
+    }
+
+    /// Whether the listener answers, and asks for no other login. The user may still lack permissions.
+    pub(crate) async fn is_admitted(&self) -> bool {
+        let refusal = self.get("/v1/time").await.err().map(anyhow::Error::downcast);
+        refusal.is_none_or(|refusal| {
+            refusal.is_ok_and(|it: HttpStatusError| it.status != StatusCode::UNAUTHORIZED)
+        })
+    }
+
     /// Sends a GET request. A refusal becomes an error with its reason.
     pub(crate) async fn get(&self, path: &str) -> Result<Response<Incoming>> {
         self.send(Method::GET, path).await
@@ -103,54 +126,113 @@ impl HttpClient {
     }
 
     async fn send(&self, method: Method, path: &str) -> Result<Response<Incoming>> {
-        let HttpListener { host, port, .. } = &self.listener;
-        let endpoint = Endpoint { name: String::new(), host: host.clone(), port: *port };
         let _pending = AwaitedResponse::begin_at(self);
-        let stream = self.security.connect(&[endpoint], CONNECT_TIMEOUT).await?;
-        let authority = self.listener.to_string();
-        let authority = authority.split_once("://").map_or("", |(_, authority)| authority);
-        let mut request =
-            Request::builder().method(method).uri(path).header(header::HOST, authority);
-        let mut authorization = Vec::new();
-        if let Some(credentials) = &self.credentials {
-            authorization = credentials.authorization_header().await?;
-            request = request.header(header::AUTHORIZATION, &*authorization);
-        }
-        let response =
-            timeout(RESPONSE_TIMEOUT, send_request(stream, request.body(String::new())?));
-        let response = response.await.with_context(|| format!("{self} does not answer"))??;
-        if !response.status().is_success() {
-            let status = response.status();
-            if status == StatusCode::UNAUTHORIZED
-                && let Some(HttpClientCredentials::Token(tokens)) = &self.credentials
-                && let Some(token) = authorization.strip_prefix(b"Bearer ")
-            {
-                tokens.replace_refused_token(&token.to_vec().into());
+        let response = match &self.credentials {
+            Some(HttpClientCredentials::Operator(directory)) => {
+                self.send_as_operator(directory, method, path).await?
             }
-            let retry_after = response.headers().get(header::RETRY_AFTER);
-            let retry_after =
-                retry_after.and_then(|value| value.to_str().ok()?.trim().parse().ok());
-            bail!(HttpStatusError {
-                server: self.to_string(),
-                status,
-                retry_after: retry_after.map(Duration::from_secs),
-                why: error_message(&read_body(response).await?),
-            });
+            _ => self.send_as_user(method, path).await?,
+        };
+        let status = response.status();
+        if status.is_success() {
+            return Ok(response);
+        }
+        let retry_after = response.headers().get(header::RETRY_AFTER);
+        let retry_after = retry_after.and_then(|value| value.to_str().ok()?.trim().parse().ok());
+        let mut why = error_message(&read_body(response).await?);
+        if status == StatusCode::UNAUTHORIZED && self.withholds_login() {
+            why = format!(
+                "{WITHHELD_LOGIN_TEXT}. Use an https:// listener, or name the node's properties file on its host"
+            );
+        }
+        bail!(HttpStatusError {
+            server: self.to_string(),
+            status,
+            retry_after: retry_after.map(Duration::from_secs),
+            why,
+        })
+    }
+
+    async fn send_as_user(&self, method: Method, path: &str) -> Result<Response<Incoming>> {
+        let stream = self.connect(&self.listener).await?;
+        let authorization = match &self.credentials {
+            Some(credentials) => credentials.authorization_header().await?,
+            None => None,
+        };
+        let request = build_request(&self.listener, method, path, authorization.as_deref())?;
+        let response = self.await_response(send_request(stream, request)).await?;
+        if response.status() == StatusCode::UNAUTHORIZED
+            && let Some(HttpClientCredentials::Token(tokens)) = &self.credentials
+            && let Some(token) = authorization.as_ref().and_then(|it| it.strip_prefix(b"Bearer "))
+        {
+            tokens.replace_refused_token(&token.to_vec().into());
         }
         Ok(response)
     }
+
+    async fn send_as_operator(
+        &self,
+        directory: &Path,
+        method: Method,
+        path: &str,
+    ) -> Result<Response<Incoming>> {
+        // The token is read first. If another program then accepts the connection, the node of that token has stopped.
+        let (token, listener) = OperatorToken::read_with_listener(directory)?;
+        let stream = self.connect(&listener).await?;
+        let authorization = format!("Bearer {}", token.secret_text());
+        let request = build_request(&listener, method, path, Some(authorization.as_bytes()))?;
+        self.await_response(async {
+            match listener.is_tls {
+                true => send_request(own_listener::start_tls(stream).await?, request).await,
+                false => send_request(stream, request).await,
+            }
+        })
+        .await
+    }
+
+    async fn connect(
+        &self,
+        HttpListener { host, port, .. }: &HttpListener,
+    ) -> Result<ConnectionStream> {
+        let endpoint = Endpoint { name: String::new(), host: host.clone(), port: *port };
+        self.security.connect(&[endpoint], CONNECT_TIMEOUT).await
+    }
+
+    async fn await_response(
+        &self,
+        response: impl Future<Output = Result<Response<Incoming>>>,
+    ) -> Result<Response<Incoming>> {
+        timeout(RESPONSE_TIMEOUT, response)
+            .await
+            .with_context(|| format!("{self} does not answer"))?
+    }
+}
+
+fn build_request(
+    listener: &HttpListener,
+    method: Method,
+    path: &str,
+    authorization: Option<&[u8]>,
+) -> Result<Request<String>> {
+    let authority = join(&listener.host, listener.port);
+    let mut request = Request::builder().method(method).uri(path).header(header::HOST, authority);
+    if let Some(authorization) = authorization {
+        request = request.header(header::AUTHORIZATION, authorization);
+    }
+    Ok(request.body(String::new())?)
 }
 
 impl HttpClientCredentials {
-    async fn authorization_header(&self) -> Result<Vec<u8>> {
-        Ok(match self {
+    async fn authorization_header(&self) -> Result<Option<Vec<u8>>> {
+        Ok(Some(match self {
             Self::Password(LoginCredentials { username, password }) => {
                 let user_and_password = [username.as_bytes(), b":", &password.0].concat();
                 format!("Basic {}", STANDARD.encode(user_and_password)).into_bytes()
             }
             Self::Token(tokens) => [b"Bearer ", &*tokens.get().await?.0].concat(),
             Self::ServiceAccount(token) => [b"Bearer ", &**token].concat(),
-        })
+            Self::Operator(_) | Self::Withheld => return Ok(None),
+        }))
     }
 }
 

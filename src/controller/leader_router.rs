@@ -294,11 +294,20 @@ impl LeaderRouter {
         sender: Option<Caller>,
     ) -> Option<Bytes> {
         let cluster_id = &self.settings.cluster_id;
+        let choose_caller = |named_caller: Caller| {
+            let caller =
+                sender.clone().or_else(|| named_caller.without_loopback_trust(&self.settings));
+            let message = "The active controller requires a login for this request.";
+            caller.ok_or_else(|| Refusal::new(ResponseError::ClusterAuthorizationFailed, message))
+        };
         if let Ok((operation, named_caller)) =
             forwarded_request_codec::decode_change::<AnyOperation>(body, cluster_id)?
         {
             let source = if sender.is_some() { ChangeSource::Command } else { ChangeSource::Http };
-            return operation.run(self, sender.unwrap_or(named_caller), source).await;
+            return match choose_caller(named_caller) {
+                Ok(caller) => operation.run(self, caller, source).await,
+                Err(refusal) => forwarded_request_codec::encode_result(Err(refusal), 0),
+            };
         }
         let (result, offset) =
             match forwarded_request_codec::decode_change::<YaktRequest>(body, cluster_id)? {
@@ -310,9 +319,17 @@ impl LeaderRouter {
                     (Err(Refusal::new(ResponseError::ClusterAuthorizationFailed, message)), 0)
                 }
                 Ok((change, named_caller)) => {
-                    match self.submit_local_change(change, sender.unwrap_or(named_caller)).await {
-                        Some(reply) => (YaktResponse::of(reply.result), reply.offset),
-                        None => (Err(refusal::outcome_unknown()), 0),
+                    let caller = match change {
+                        // A follower sends these for itself, and they need no permission.
+                        YaktRequest::Nothing | YaktRequest::Ready => Ok(named_caller),
+                        _ => choose_caller(named_caller),
+                    };
+                    match caller {
+                        Ok(caller) => match self.submit_local_change(change, caller).await {
+                            Some(reply) => (YaktResponse::of(reply.result), reply.offset),
+                            None => (Err(refusal::outcome_unknown()), 0),
+                        },
+                        Err(refusal) => (Err(refusal), 0),
                     }
                 }
                 Err(refusal) => (Err(refusal), 0),

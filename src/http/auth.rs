@@ -2,3 +2,6 @@
 
 pub(super) mod authentication;
 pub(super) mod authorization;
+pub(super) mod reader_rights;
+mod rights_changes;
+mod visible_changes;

@@ -68,7 +68,9 @@ pub(super) async fn get_metrics(
         ApiKey::DescribeClientQuotas,
     );
     // The names of users and clients need the same permission as DescribeClientQuotas.
-    if authorizer.may_also(AclOperation::DescribeConfigs, AclResource::Cluster) {
+    if !client.must_log_in
+        && authorizer.may_also(AclOperation::DescribeConfigs, AclResource::Cluster)
+    {
         add_mutation_metrics(&mut page, &context);
     }
     add_yakt_metrics(&mut page, &context);

@@ -350,7 +350,7 @@ pub(super) fn openapi_document(routes: &[Route]) -> Value {
             "schemas": schemas,
             "securitySchemes": {
                 "basic": {"type": "http", "scheme": "basic"},
-                "bearer": {"type": "http", "scheme": "bearer", "bearerFormat": "JWT"},
+                "bearer": {"type": "http", "scheme": "bearer", "description": "A signed token (JWT), or the token that yakt token prints."},
             },
             "responses": {"Error": {
                 "description": "The request failed. 503: nothing was written; 504: the change may \

@@ -5,6 +5,8 @@
 
 use serde_json::{Value, json};
 
+use super::auth::reader_rights::ReaderRights;
+
 /// A parameter of a query, or a field of a body.
 #[derive(Clone, Copy)]
 pub(super) struct Parameter {
@@ -83,6 +85,13 @@ impl ParameterKind {
 pub(super) trait QueryParameters {
     /// Its parameters, in the order of its fields.
     fn parameters() -> Vec<Parameter>;
+}
+
+/// A query has no say in the rights that a filter carries.
+impl QueryParameters for ReaderRights {
+    fn parameters() -> Vec<Parameter> {
+        Vec::new()
+    }
 }
 
 /// Defines a struct and its [`QueryParameters`]. The comment of a field is the description that users read, and

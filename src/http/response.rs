@@ -32,6 +32,8 @@ const LARGE_CHUNK_BYTES: usize = 64 * 1024;
 const LARGE_CHUNKS_MAX: usize = 128;
 /// A piece ends when it has less room than this, so that the next element seldom makes it grow.
 const ELEMENT_BYTES: usize = 1024;
+/// Most elements that a response leaves out before other requests run.
+const OMITTED_ELEMENTS_MAX: usize = 500;
 
 /// A response: 200, JSON, and the state that it describes.
 pub(super) struct JsonReply<T> {
@@ -102,19 +104,28 @@ pub(super) struct BodyStream {
 }
 
 impl BodyStream {
-    /// Writes the whole body, with commas between the elements. They are created as the client reads.
+    /// Writes the whole body, with commas between the elements. They are created as the client reads. `None` stands for
+    /// an element that is left out, so that a long series of these does not block the thread.
     pub(super) async fn write<T>(
         self,
         prefix: &[u8],
-        elements: impl Iterator<Item = T>,
+        elements: impl Iterator<Item = Option<T>>,
         write_element: impl Fn(T, &mut Vec<u8>),
         suffix: &[u8],
     ) {
         let (mut chunk_bytes, mut large_chunk_permit) = (CHUNK_BYTES, None);
         let mut chunk = Vec::with_capacity(chunk_bytes);
         chunk.extend(prefix);
-        for (index, element) in elements.enumerate() {
-            if index > 0 {
+        let (mut is_first, mut omitted_count) = (true, 0);
+        for element in elements {
+            let Some(element) = element else {
+                omitted_count += 1;
+                if omitted_count % OMITTED_ELEMENTS_MAX == 0 {
+                    tokio::task::yield_now().await;
+                }
+                continue;
+            };
+            if !mem::take(&mut is_first) {
                 chunk.push(b',');
             }
             write_element(element, &mut chunk);
@@ -145,22 +156,10 @@ pub(super) fn set_state_headers(headers: &mut HeaderMap, stamp: Stamp) {
     headers.entry(TIME).or_insert_with(|| stamp.time.into());
 }
 
-/// Marks a refusal because of a missing permission, which another user may have.
-#[derive(Clone, Copy)]
-pub(super) struct MissingPermission;
-
-/// Makes clients ask for a user and a password.
-pub(super) fn add_basic_challenge(response: &mut Response) {
-    *response.status_mut() = StatusCode::UNAUTHORIZED;
-    let scheme = HeaderValue::from_static("Basic realm=\"yakt\"");
-    response.headers_mut().insert(header::WWW_AUTHENTICATE, scheme);
-}
-
-/// Tells clients that they can also log in with a token.
-pub(super) fn add_bearer_challenge(response: &mut Response) {
-    let scheme = HeaderValue::from_static("Bearer realm=\"yakt\"");
-    response.headers_mut().append(header::WWW_AUTHENTICATE, scheme);
-}
+/// Marks a response with the status 401, or a refusal because of a permission that another user may have. It holds the
+/// message.
+#[derive(Clone)]
+pub(super) struct AccessRefusal(pub(super) String);
 
 /// Why a write has no result.
 #[derive(Debug)]
@@ -266,11 +265,8 @@ impl IntoResponse for HttpError {
         if let Some(offset) = self.written_offset {
             response.headers_mut().insert(OFFSET, offset.into());
         }
-        if self.is_permission_denied {
-            response.extensions_mut().insert(MissingPermission);
-        }
-        if self.status == StatusCode::UNAUTHORIZED {
-            add_basic_challenge(&mut response);
+        if self.is_permission_denied || self.status == StatusCode::UNAUTHORIZED {
+            response.extensions_mut().insert(AccessRefusal(self.message));
         }
         if self.status == StatusCode::SERVICE_UNAVAILABLE {
             // An election takes less than that.
@@ -294,7 +290,7 @@ mod tests {
                 |number: u32, chunk: &mut Vec<u8>| chunk.extend(number.to_string().bytes());
             let write = async move |body| {
                 let body = BodyStream { large_chunks: &ONE_PERMIT, ..body };
-                body.write(b"[", 0..30_000, write_number, b"]").await;
+                body.write(b"[", (0..30_000).map(Some), write_number, b"]").await;
             };
             let body = stream_json(true, end_stamp(&Image::default()), write).into_body();
             body.into_data_stream().map(Result::unwrap)

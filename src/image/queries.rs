@@ -256,6 +256,10 @@ impl Image {
     pub fn acl_count(&self) -> usize {
         self.acls.len()
     }
+    /// The offset of the newest access control entry, and their number. Each change of the entries changes one of these.
+    pub(crate) fn acl_version(&self) -> (Offset, usize) {
+        (self.acls.last_change_offset, self.acls.len())
+    }
     /// Number of entities with quotas.
     pub(crate) fn quota_count(&self) -> usize {
         self.quotas.len()

@@ -20,12 +20,12 @@ use crate::settings::Settings;
 
 // Kafka's numbers for the types of resources (`ResourceType`, 4.3.1).
 pub(crate) const TOPIC: i8 = 2;
-pub(super) const GROUP: i8 = 3;
+pub(crate) const GROUP: i8 = 3;
 /// The resource type with a single resource.
-pub(super) const CLUSTER: i8 = 4;
+pub(crate) const CLUSTER: i8 = 4;
 pub(super) const TRANSACTIONAL_ID: i8 = 5;
-pub(super) const DELEGATION_TOKEN: i8 = 6;
-pub(super) const USER: i8 = 7;
+pub(crate) const DELEGATION_TOKEN: i8 = 6;
+pub(crate) const USER: i8 = 7;
 
 /// The name of the cluster as a resource.
 pub const CLUSTER_NAME: &str = "kafka-cluster";

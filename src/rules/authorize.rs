@@ -276,9 +276,7 @@ impl<'a> RequestAuthorizer<'a> {
         if self.may_also(operation, any_topic) {
             return true;
         }
-        let topic = any_topic.resource_type();
-        let entries =
-            self.principals().flat_map(|principal| self.image.all_acls_about(topic, principal));
+        let entries = self.own_entries(any_topic.resource_type());
         let applies = |entry: &&AccessControlEntryRecord| {
             [ALL, operation as i8].contains(&entry.operation) && self.matches_host(entry)
         };
@@ -304,6 +302,26 @@ impl<'a> RequestAuthorizer<'a> {
             is_literal && name == WILDCARD || !is_denied
         };
         allow_entries.into_iter().any(is_not_denied)
+    }
+
+    /// Whether this entry allows or denies the caller this operation on its resources.
+    pub(crate) fn is_subject_of(
+        &self,
+        entry: &AccessControlEntryRecord,
+        operation: AclOperation,
+    ) -> bool {
+        self.principals().any(|principal| principal == entry.principal)
+            && operation.is_covered_by(entry)
+            && self.matches_host(entry)
+    }
+
+    /// The entries for resources of this type that name the caller's principal, or all principals.
+    pub(crate) fn own_entries(
+        &self,
+        resource_type: i8,
+    ) -> impl Iterator<Item = &'a AccessControlEntryRecord> + use<'a> {
+        let image = self.image;
+        self.principals().flat_map(move |principal| image.all_acls_about(resource_type, principal))
     }
 
     fn authorize_and_log(

@@ -3,8 +3,10 @@
 //! [`CallerKind`] decides about trust. It is stored as the listener name, because followers of all releases
 //! forward it in that form. Only [`CallerKind`] converts between the two.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+
+use crate::settings::{ANONYMOUS, Settings};
 
 /// How a request has reached this node, which decides whether ACLs apply to it. It has no default, so that no
 /// caller is trusted by omission.
@@ -12,8 +14,8 @@ use std::sync::Arc;
 pub enum CallerKind<'a> {
     /// The node's own work.
     Node,
-    /// A client that needs no authorization: plain HTTP on loopback without credentials, or a command whose
-    /// user may act as a controller.
+    /// A client that needs no authorization: HTTP with the operator's token, or a command whose user may act
+    /// as a controller.
     TrustedClient,
     /// An HTTP client to which ACLs apply, also an anonymous one.
     HttpClient,
@@ -100,6 +102,24 @@ impl Caller {
     /// The node itself, for background work. It is trusted, so clients are made with [`Caller::new`].
     pub fn internal() -> Self {
         Self::new(CallerKind::Node, "127.0.0.1")
+    }
+
+    /// An HTTP client with the operator's token. No login gives a principal of this type.
+    pub(crate) fn operator(host: &str) -> Self {
+        Self { principal: "Token:operator".into(), ..Self::new(CallerKind::TrustedClient, host) }
+    }
+
+    /// The caller of a request that a follower has forwarded. Followers up to 0.7.0 trust HTTP clients on loopback
+    /// without credentials; here these get the rights of `User:ANONYMOUS`. `None`: the client must log in.
+    pub(crate) fn without_loopback_trust(self, settings: &Settings) -> Option<Self> {
+        let is_trusted_for_its_address = self.kind() == CallerKind::TrustedClient
+            && *self.principal == *ANONYMOUS
+            // Commands of old releases are trusted, too. They send the name of their host.
+            && self.host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
+        if !is_trusted_for_its_address {
+            return Some(self);
+        }
+        (!settings.requires_login(&self.host)).then(|| self.with_kind(CallerKind::HttpClient))
     }
 
     /// A caller with this principal and host, with the trust of another kind.

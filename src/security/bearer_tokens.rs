@@ -16,9 +16,9 @@ impl TokenValidator {
         self.0.is_empty()
     }
 
-    /// The principal of a token; the error is the rest of a sentence about the token, for the log. If the
-    /// token has an unknown key, the issuer's keys are fetched first.
-    pub async fn principal(&self, token: &str, now: Millis) -> Result<String, String> {
+    /// The principal of a token, and the time from which it is refused. The error is the rest of a sentence about
+    /// the token, for the log. If the token has an unknown key, the issuer's keys are fetched first.
+    pub async fn principal(&self, token: &str, now: Millis) -> Result<(String, Millis), String> {
         let mut reason = "has no accepted issuer".to_owned();
         for (rule, keys) in self.0.iter() {
             let mut result = verify_token(token, rule, keys, now);
@@ -29,7 +29,10 @@ impl TokenValidator {
                 result = verify_token(token, rule, keys, now);
             }
             match result {
-                Ok((user, _)) => return Ok(format!("User:{user}")),
+                Ok((user, expiry)) => {
+                    let skew_ms = rule.clock_skew_seconds.saturating_mul(1_000);
+                    return Ok((format!("User:{user}"), expiry.saturating_add(skew_ms)));
+                }
                 Err(rejection) => reason = rejection.reason(),
             }
         }

@@ -84,6 +84,11 @@ impl Settings {
         has_logged_in || self.yakt_http_writes && listener.is_loopback()
     }
 
+    /// Whether HTTP accepts writes with the operator's token. Only `yakt.http.writes=false` forbids them.
+    pub(crate) fn takes_operator_writes(&self) -> bool {
+        self.yakt_http_writes || !self.given.contains_key("yakt.http.writes")
+    }
+
     /// The delay of the response to a failed login over HTTP, as on the Kafka listeners.
     pub fn http_login_delay_ms(&self) -> i64 {
         let mut sasl_keys =

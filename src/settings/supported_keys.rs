@@ -327,7 +327,7 @@ pub static TABLE: &[SupportedKey] = &[
     SupportedKey::text_key("yakt.http.metrics.listeners", |settings, value| store_parsed_value(&mut settings.yakt_http_metrics_listeners, listeners::parse_plain_http(value)),
         "where HTTP serves only /metrics, /healthz and /readyz, as http://host:port,...; for monitoring networks"),
     SupportedKey::flag_key("yakt.http.writes", |settings, value| settings.yakt_http_writes = value,
-        "whether HTTP accepts writes; unset: over https with credentials, over http only if it listens on loopback only"),
+        "whether HTTP accepts writes; unset: with the operator's token, over https with credentials, and over http only if it listens on loopback only"),
     SupportedKey::flag_key("yakt.http.console", |settings, value| settings.yakt_http_console = value,
         "whether the web console is served at /"),
     SupportedKey::text_key("yakt.cluster.name", |settings, value| {

@@ -1,6 +1,8 @@
 //! Parses a frame: its row in the API table, its caller, and the memory that the decoded request can need.
 //! The body is not decoded yet.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::api;
@@ -101,7 +103,11 @@ fn parse_forwarded_request(
         wrapper: ResponseWrapper::Forwarded,
         ..ResponseFormat::without_wrapper(peer_response_header(header), version)
     };
-    let parse_result = kafka_request.and_then(|kafka_request| {
+    let parse_result = kafka_request.and_then(|mut kafka_request| {
+        // The follower has not asked for a login, so this API is not served to its client.
+        let caller = Arc::unwrap_or_clone(kafka_request.caller);
+        let caller = caller.without_loopback_trust(&context.settings);
+        kafka_request.caller = Arc::new(caller.ok_or(CloseReason::UnknownApi)?);
         let (supported_api, decoded_size) =
             api::check_request(kafka_request.api, kafka_request.version, &kafka_request.body)?;
         session.permit.raise_class(ConnectionClass::Controller);

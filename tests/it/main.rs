@@ -35,6 +35,7 @@ mod maintenance;
 mod manual;
 mod model;
 mod observe;
+mod operator_access;
 mod outage;
 mod policy;
 mod quorum;

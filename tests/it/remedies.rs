@@ -66,6 +66,7 @@ fn status_and_doctor_name_what_is_wrong_with_running_voters() {
         let protocol = "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\n";
         let text = [&configs[index], protocol, &login_keys("controller", "right"), lines].concat();
         Node::spawn(Path::new(YAKT), roots[root].path(), "info", &text)
+            .with_token(roots[root].path())
     };
     let start = |index, lines: &str| start_in(index, index, lines);
     let assert_both_say = |index: usize, text: &str| {
@@ -130,7 +131,8 @@ fn refused_login_at_a_running_voter_is_not_reported_as_a_wrong_address() {
         let keys = login_keys("controller", "right")
             .replace("password=\"right\"", &format!("password=\"{own_password}\""));
         let text = [&configs[index], protocol, &keys].concat();
-        Node::spawn(Path::new(YAKT), roots[index].path(), "info", &text)
+        let root = roots[index].path();
+        Node::spawn(Path::new(YAKT), root, "info", &text).with_token(root)
     };
     let [first, _second, third] = [0, 1, 2].map(|index| start(index, "right"));
     wait_until_healthy(&first);

@@ -81,14 +81,19 @@ impl Quorum {
     }
 
     fn start_node(&self, program: &Path, node: usize) -> Node {
-        Node::spawn(program, &self.node_dir(node), "info", &self.node_properties[node])
+        let directory = self.node_dir(node);
+        let node = Node::spawn(program, &directory, "info", &self.node_properties[node]);
+        if directory.join("data/http-token").exists() { node.with_token(&directory) } else { node }
     }
 }
 
-/// Each node can have something written, whichever leads.
+/// Each node can have something written, whichever leads. A node without a token can only while no node has one.
 fn assert_writable(nodes: &[Node], name: &str) {
     for (number, node) in nodes.iter().enumerate() {
         node.wait_until_ready();
+        if node.authorization.is_none() && nodes.iter().any(|it| it.authorization.is_some()) {
+            continue;
+        }
         let topic =
             format!(r#"{{"name": "TopicRecord", "fields": {{"name": "{name}-{number}"}}}}"#);
         let is_written = (0..100).any(|_| {
@@ -101,6 +106,18 @@ fn assert_writable(nodes: &[Node], name: &str) {
     }
 }
 
+/// The second route is forwarded as a Kafka request. A leader refuses that without a response, which gives 504.
+fn assert_refuses_writes_without_login(node: &mut Node) {
+    node.wait_until_ready();
+    let authorization = node.authorization.take();
+    let record = r#"{"name": "TopicRecord", "fields": {"name": "anonymous"}}"#;
+    for (path, body) in [("/create_topic", record), ("/v1/topics", r#"{"name": "anonymous"}"#)] {
+        let response = node.http_request("POST", path, body);
+        assert!(["401", "403", "504"].contains(&&response[9..12]), "{response}");
+    }
+    node.authorization = authorization;
+}
+
 fn assert_quorum_survives_upgrade(kind: Certificates) {
     let released_binary = crate::binary::released_binary("YAKT_RELEASED", "last");
     let quorum = Quorum::new(kind);
@@ -111,6 +128,13 @@ fn assert_quorum_survives_upgrade(kind: Certificates) {
         nodes.remove(number).stop();
         nodes.insert(number, quorum.start_node(Path::new(YAKT), number));
         assert_writable(&nodes, &format!("upgraded-{number}"));
+        if number == 1 {
+            // After its restart, the last node of the earlier release follows an upgraded leader.
+            nodes.remove(2).stop();
+            assert_writable(&nodes, "without-the-last");
+            nodes.push(quorum.start_node(&released_binary, 2));
+            assert_refuses_writes_without_login(&mut nodes[2]);
+        }
     }
     assert_quorum_survives_renewal(&quorum, nodes, kind);
 }

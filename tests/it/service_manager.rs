@@ -61,7 +61,16 @@ fn status_and_doctor_inspect_secured_node() {
     let doctor = successful_stdout(run_yakt(root, &["doctor", "node.properties"]));
     assert!(doctor.contains("runs this node, and has its ports"), "{doctor}");
 
-    let over_http = successful_stdout(run_yakt(root, &["status", node.banner_value("HTTP")]));
+    let http = node.banner_value("HTTP");
+    let anonymous_output = run_yakt(root, &["status", http]);
+    assert!(
+        String::from_utf8_lossy(&anonymous_output.stderr).contains("401"),
+        "{anonymous_output:?}"
+    );
+    let over_http = successful_stdout(run_yakt(
+        root,
+        &["status", http, "--command-config", "alice.properties"],
+    ));
     assert!(over_http.contains("1 of 1 voters are up to date"), "{over_http}");
     let anonymous_output = run_yakt(root, &["status", &kafka]);
     assert_eq!(anonymous_output.status.code(), Some(1), "{anonymous_output:?}");

@@ -1,6 +1,7 @@
 //! Rules for the code itself: allowed imports, names, comments.
 
 mod cost_subjects;
+mod secured_routes;
 mod tiers;
 
 use std::collections::{BTreeMap, BTreeSet};

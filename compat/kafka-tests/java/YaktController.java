@@ -29,7 +29,7 @@ public final class YaktController {
     final Map<String, Integer> ports = new LinkedHashMap<>();
     private int httpPort;
     private Process process;
-    private Path log;
+    private Path log, token;
 
     private YaktController(ControllerServer server) {
         this.server = server;
@@ -80,8 +80,10 @@ public final class YaktController {
         command.environment().keySet().removeIf(name -> name.startsWith("KAFKA_") || name.startsWith("YAKT"));
         String jaas = System.getProperty("java.security.auth.login.config");
         if (jaas != null) command.environment().put("KAFKA_OPTS", "-Djava.security.auth.login.config=" + jaas);
+        token = Path.of(server.config().metadataLogDir(), "http-token");
+        Files.deleteIfExists(token);
         process = spawn(command);
-        for (long end = System.nanoTime() + 30_000_000_000L; !listens(httpPort) || !listens(port()); Thread.sleep(10)) {
+        for (long end = System.nanoTime() + 30_000_000_000L; !Files.exists(token) || !listens(port()); Thread.sleep(10)) {
             if (!process.isAlive() || System.nanoTime() > end) {
                 RUNNING.remove(server);
                 process.destroyForcibly();
@@ -175,7 +177,7 @@ public final class YaktController {
         return ports.values().iterator().next();
     }
 
-    /** A read that needs no credentials, whatever the Kafka listener demands. */
+    /** A read with the operator's token, whatever the Kafka listener demands. */
     JsonNode get(String path) throws IOException {
         return JSON.readTree(page(path));
     }
@@ -183,6 +185,7 @@ public final class YaktController {
     String page(String path) throws IOException {
         HttpURLConnection http = (HttpURLConnection) URI.create("http://127.0.0.1:" + httpPort + path).toURL().openConnection(java.net.Proxy.NO_PROXY);
         http.setReadTimeout(30_000);
+        http.setRequestProperty("Authorization", "Bearer " + Files.readString(token).strip());
         try (InputStream in = http.getInputStream()) {
             return new String(in.readAllBytes(), "UTF-8");
         }

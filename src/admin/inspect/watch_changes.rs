@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::BytesMut;
-use hyper::Response;
 use hyper::body::Incoming;
+use hyper::{Response, StatusCode};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use crate::client::http_client;
-use crate::client::http_client::{HttpClient, TEXT_BYTES_MAX, next_chunk};
+use crate::client::http_client::{HttpClient, HttpStatusError, TEXT_BYTES_MAX, next_chunk};
 use crate::ids::Offset;
 
 /// After this silence the connection counts as lost: a node sends an event, or a keep-alive, every 15
@@ -78,10 +78,17 @@ impl HttpClient {
             on_event(WatchEvent::Warning(format!(
                 "connection to {self} lost ({reason:#}): reconnecting"
             )))?;
+            let mut has_reported_refusal = false;
             body = loop {
                 sleep(RECONNECT_DELAY).await;
-                if let Ok(response) = self.open_event_stream(query, last_id.as_deref()).await {
-                    break response.into_body();
+                match self.open_event_stream(query, last_id.as_deref()).await {
+                    Ok(response) => break response.into_body(),
+                    // It need not be final: a node that starts does not know its users yet.
+                    Err(error) if !has_reported_refusal && is_access_refusal(&error) => {
+                        has_reported_refusal = true;
+                        on_event(WatchEvent::Warning(format!("{error:#}")))?;
+                    }
+                    Err(_) => {}
                 }
             };
         }
@@ -143,6 +150,11 @@ impl HttpClient {
         let after = after.map_or_else(String::new, |after| format!("after={after}&"));
         self.get(&format!("/v1/watch?{after}{}", query.parameters)).await
     }
+}
+
+fn is_access_refusal(error: &anyhow::Error) -> bool {
+    let refusals = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
+    error.downcast_ref::<HttpStatusError>().is_some_and(|it| refusals.contains(&it.status))
 }
 
 /// Passes events to `on_event`, and returns the reason why the stream ended.

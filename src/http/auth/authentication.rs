@@ -1,6 +1,6 @@
 //! Checks the header `Authorization`. A Basic password is compared with the PLAIN users of the Kafka
 //! listeners and with the SCRAM credentials of the published image. A Bearer token is checked like one for
-//! OAUTHBEARER.
+//! OAUTHBEARER. The operator's token can stand in either place.
 //!
 //! Deriving a SCRAM key takes milliseconds by design, and programs send their password with each request. So
 //! a successful login is remembered until the credential changes. Keys are derived one at a time on a
@@ -20,8 +20,9 @@ use tokio::time::Instant;
 
 use crate::controller::refusal_log::RefusalLog;
 use crate::http::HttpContext;
+use crate::http::connections::CONNECTIONS_MAX;
 use crate::http::response::HttpError;
-use crate::ids::{ApiKey, Secret};
+use crate::ids::{ApiKey, Millis, Secret};
 use crate::image::Image;
 use crate::locks::lock;
 use crate::metrics::LoginFailure;
@@ -29,12 +30,13 @@ use crate::records::UserScramCredentialRecord;
 use crate::refusal::Refusal;
 use crate::rules::derive_scram_keys::{ITERATIONS, ScramHash};
 use crate::security::TokenValidator;
+use crate::security::operator_token::OperatorToken;
 use crate::settings::Settings;
 use crate::settings::sasl;
 use crate::time_and_random::secure_random_bytes;
 
-/// Maximum number of users whose logins are remembered.
-const CACHED_LOGINS_MAX: usize = 1_000;
+/// Maximum number of users whose logins are remembered: one for each connection of a listener.
+const CACHED_LOGINS_MAX: usize = CONNECTIONS_MAX;
 /// Maximum length of a user name in the log.
 const LOGGED_NAME_LENGTH_MAX: usize = 100;
 /// The salt for users that have none: a wrong name takes as long as a wrong password.
@@ -43,6 +45,7 @@ const DUMMY_SALT: &[u8] = b"whoever has no password has this";
 /// Checks logins, remembers successful ones, and logs failures.
 pub(crate) struct HttpAuthenticator {
     token_validator: TokenValidator,
+    operator_token: OperatorToken,
     hmac_key: [u8; 32],
     login_cache: Mutex<BTreeMap<String, CachedLogin>>,
     hash_permits: Arc<Semaphore>,
@@ -56,13 +59,33 @@ struct CachedLogin {
     credential: MatchedCredential,
 }
 
-/// The credential that a password matched.
+/// A user who has logged in.
+pub(crate) struct UserLogin {
+    pub(crate) principal: String,
+    pub(crate) credential: MatchedCredential,
+}
+
+/// The credential that has proved a login.
 #[derive(Clone, Debug, PartialEq)]
-enum MatchedCredential {
-    /// `user_NAME` of the configuration, which does not change.
-    Entry,
-    /// A SCRAM credential.
-    Credential(UserScramCredentialRecord),
+pub(crate) enum MatchedCredential {
+    /// A certificate, or `user_NAME` of the configuration. Neither changes while the node runs.
+    Fixed,
+    Scram(Arc<UserScramCredentialRecord>),
+    /// A signed token that is refused from this time on.
+    SignedToken(Millis),
+}
+
+impl MatchedCredential {
+    /// Whether a new request with it would be accepted.
+    pub(crate) fn is_current(&self, image: &Image, now: Millis) -> bool {
+        match self {
+            Self::Fixed => true,
+            Self::Scram(credential) => image
+                .scram_credential(credential.mechanism, &credential.name)
+                .is_some_and(|current_credential| current_credential.value == **credential),
+            Self::SignedToken(end) => now < *end,
+        }
+    }
 }
 
 /// The login in a header.
@@ -73,9 +96,10 @@ enum AuthorizationHeader {
 }
 
 impl HttpAuthenticator {
-    pub(crate) fn new(token_validator: TokenValidator) -> Self {
+    pub(crate) fn new(token_validator: TokenValidator, operator_token: OperatorToken) -> Self {
         Self {
             token_validator,
+            operator_token,
             hmac_key: secure_random_bytes(),
             login_cache: Mutex::default(),
             hash_permits: Arc::new(Semaphore::new(1)),
@@ -83,28 +107,44 @@ impl HttpAuthenticator {
         }
     }
 
-    /// The principal that this header proves. A failure is delayed as on the Kafka listeners, and the
-    /// response does not tell what was wrong.
+    /// Whether this header has the operator's token; `None`: it is meant as another login.
+    pub(crate) async fn check_operator_token(
+        &self,
+        context: &HttpContext,
+        header: &HeaderValue,
+        host: &str,
+    ) -> Option<Result<(), HttpError>> {
+        if self.operator_token.matches(&operator_token_text(header)?) {
+            return Some(Ok(()));
+        }
+        let reason = "its token is not the one in the file http-token".to_owned();
+        self.note_failure(context, host, LoginFailure::Credentials, reason, Instant::now()).await;
+        let text = "The token is wrong. Each node has its own, and a new one after each start.";
+        Some(Err(HttpError::new(StatusCode::UNAUTHORIZED, text)))
+    }
+
+    /// The user that this header proves. The response to a failure does not tell what was wrong.
     pub(crate) async fn authenticate_header(
         &self,
         context: &HttpContext,
         header: &HeaderValue,
         host: &str,
-    ) -> Result<String, HttpError> {
+    ) -> Result<UserLogin, HttpError> {
         let started_at = Instant::now();
         let (failure, message) = match parse_header(header, !self.token_validator.is_empty()) {
             Ok(AuthorizationHeader::Password { user, password }) => {
-                if self.verify_password(context, &user, &password).await {
-                    return Ok(format!("User:{user}"));
+                if let Some(credential) = self.verify_password(context, &user, &password).await {
+                    return Ok(UserLogin { principal: format!("User:{user}"), credential });
                 }
                 let user: String = user.chars().take(LOGGED_NAME_LENGTH_MAX).collect();
                 (LoginFailure::Credentials, format!("unknown user {user:?} or wrong password"))
             }
             Ok(AuthorizationHeader::Token(token)) => {
                 match self.token_validator.principal(&token, context.clock.now()).await {
-                    Ok(principal) => {
+                    Ok((principal, end)) => {
                         context.metrics.logins.inc();
-                        return Ok(principal);
+                        let credential = MatchedCredential::SignedToken(end);
+                        return Ok(UserLogin { principal, credential });
                     }
                     Err(reason) => (LoginFailure::Credentials, format!("its token {reason}")),
                 }
@@ -113,10 +153,7 @@ impl HttpAuthenticator {
                 (failure, "its Authorization header has no valid password or token".to_owned())
             }
         };
-        context.metrics.login_failed(failure);
-        self.log_failure(host, message);
-        let delay = u64::try_from(context.settings.http_login_delay_ms()).unwrap_or_default();
-        tokio::time::sleep(Duration::from_millis(delay).saturating_sub(started_at.elapsed())).await;
+        self.note_failure(context, host, failure, message, started_at).await;
         let text = match (failure, self.token_validator.is_empty()) {
             (LoginFailure::Credentials, true) => "The user or the password is wrong.",
             (LoginFailure::Credentials, false) => "The user, the password or the token is wrong.",
@@ -129,12 +166,21 @@ impl HttpAuthenticator {
         Err(HttpError::new(StatusCode::UNAUTHORIZED, text))
     }
 
-    /// Whether clients may also log in with a token.
-    pub(crate) fn accepts_tokens(&self) -> bool {
-        !self.token_validator.is_empty()
+    /// Counts a failed login, logs its reason once, and delays the response as the Kafka listeners do.
+    async fn note_failure(
+        &self,
+        context: &HttpContext,
+        host: &str,
+        failure: LoginFailure,
+        reason: String,
+        started_at: Instant,
+    ) {
+        context.metrics.login_failed(failure);
+        self.log_failure(host, reason);
+        let delay = u64::try_from(context.settings.http_login_delay_ms()).unwrap_or_default();
+        tokio::time::sleep(Duration::from_millis(delay).saturating_sub(started_at.elapsed())).await;
     }
 
-    /// Logs, once, why a login failed.
     fn log_failure(&self, host: &str, reason: String) {
         let refusal = Refusal::new(ResponseError::SaslAuthenticationFailed, reason);
         let description = format_args!("an HTTP client at {host}");
@@ -146,17 +192,25 @@ impl HttpAuthenticator {
         );
     }
 
-    async fn verify_password(&self, context: &HttpContext, user: &str, password: &Secret) -> bool {
+    async fn verify_password(
+        &self,
+        context: &HttpContext,
+        user: &str,
+        password: &Secret,
+    ) -> Option<MatchedCredential> {
         let password_hmac = ScramHash::Sha256.hmac(&self.hmac_key, &password.0);
-        if self.is_cached(&context.current_state().image, user, &password_hmac) {
-            return true;
+        let find_cached = |image: &Image| {
+            self.cached_credential(image, context.clock.now(), user, &password_hmac)
+        };
+        if let Some(credential) = find_cached(&context.current_state().image) {
+            return Some(credential);
         }
         // The semaphore is never closed.
         let permit = Arc::clone(&self.hash_permits).acquire_owned().await;
         // Browsers send several requests at once. The first of them may have proved the password for all.
         let image = context.current_state().image.clone();
-        if self.is_cached(&image, user, &password_hmac) {
-            return true;
+        if let Some(credential) = find_cached(&image) {
+            return Some(credential);
         }
         let settings = Arc::clone(&context.settings);
         let (name, password) = (user.to_owned(), password.clone());
@@ -167,31 +221,45 @@ impl HttpAuthenticator {
         };
         let task = tokio::task::spawn_blocking(verify);
         // If the task panics, the login fails.
-        let Some(credential) = task.await.ok().flatten() else { return false };
+        let credential = task.await.ok().flatten()?;
         context.metrics.logins.inc();
         let mut login_cache = lock(&self.login_cache);
         if login_cache.len() >= CACHED_LOGINS_MAX {
             login_cache.clear();
         }
-        login_cache.insert(user.to_owned(), CachedLogin { password_hmac, credential });
-        true
+        let cached_login = CachedLogin { password_hmac, credential: credential.clone() };
+        login_cache.insert(user.to_owned(), cached_login);
+        Some(credential)
     }
 
-    fn is_cached(&self, image: &Image, user: &str, password_hmac: &[u8]) -> bool {
+    fn cached_credential(
+        &self,
+        image: &Image,
+        now: Millis,
+        user: &str,
+        password_hmac: &[u8],
+    ) -> Option<MatchedCredential> {
         let mut cache = lock(&self.login_cache);
-        let Some(cached_login) = cache.get(user) else { return false };
-        let is_current = match &cached_login.credential {
-            MatchedCredential::Entry => true,
-            MatchedCredential::Credential(credential) => image
-                .scram_credential(credential.mechanism, user)
-                .is_some_and(|current_credential| current_credential.value == *credential),
-        };
-        let is_match = is_same_bytes(&cached_login.password_hmac, password_hmac);
-        if !is_current {
+        let cached_login = cache.get(user)?;
+        if !cached_login.credential.is_current(image, now) {
             cache.remove(user);
+            return None;
         }
-        is_current && is_match
+        is_same_bytes(&cached_login.password_hmac, password_hmac)
+            .then(|| cached_login.credential.clone())
     }
+}
+
+/// The part of a header that is meant as the operator's token. It may also be the user name, which would otherwise be
+/// logged as an unknown one.
+fn operator_token_text(header: &HeaderValue) -> Option<String> {
+    let (scheme, text) = header.to_str().ok()?.split_once(' ')?;
+    if scheme.eq_ignore_ascii_case("Bearer") {
+        return OperatorToken::is_meant_by(text).then(|| text.to_owned());
+    }
+    let bytes = STANDARD.decode(text.trim()).ok()?;
+    let user_and_password = String::from_utf8_lossy(&bytes);
+    user_and_password.rsplit(':').find(|part| OperatorToken::is_meant_by(part)).map(str::to_owned)
 }
 
 /// The login in a header, or the kind of failure.
@@ -229,11 +297,11 @@ fn find_matching_credential(
     let plain_logins = logins.filter_map(|keys| keys.of(sasl::Mechanism::Plain));
     let mut passwords = plain_logins.filter_map(|plain_login| plain_login.users.get(user));
     if passwords.any(|expected| is_same_password(expected, password)) {
-        return Some(MatchedCredential::Entry);
+        return Some(MatchedCredential::Fixed);
     }
     let credentials =
         ScramHash::ALL.map(|mechanism| verify_scram_password(image, mechanism, user, password));
-    credentials.into_iter().flatten().next().map(MatchedCredential::Credential)
+    credentials.into_iter().flatten().next().map(Arc::new).map(MatchedCredential::Scram)
 }
 
 /// The user's credential, if the password matches it.
@@ -314,17 +382,18 @@ mod tests {
         };
         assert_eq!(verify(&fixture.image, "new"), None);
         let credential = verify(&fixture.image, "old").expect("it is the password");
-        let authenticator = HttpAuthenticator::new(TokenValidator::default());
+        let authenticator =
+            HttpAuthenticator::new(TokenValidator::default(), OperatorToken::generate());
+        let is_cached = |image: &Image, hmac: &[u8]| {
+            authenticator.cached_credential(image, 0, "a", hmac).is_some()
+        };
         lock(&authenticator.login_cache)
             .insert("a".to_owned(), CachedLogin { password_hmac: b"seal".to_vec(), credential });
-        assert!(authenticator.is_cached(&fixture.image, "a", b"seal"));
-        assert!(!authenticator.is_cached(&fixture.image, "a", b"life"));
-        assert!(
-            authenticator.is_cached(&fixture.image, "a", b"seal"),
-            "another's mistake is nobody else's"
-        );
+        assert!(is_cached(&fixture.image, b"seal"));
+        assert!(!is_cached(&fixture.image, b"life"));
+        assert!(is_cached(&fixture.image, b"seal"), "another's mistake is nobody else's");
         fixture.write_records([Record::from(scram_credential("new"))]);
-        assert!(!authenticator.is_cached(&fixture.image, "a", b"seal"));
+        assert!(!is_cached(&fixture.image, b"seal"));
         assert!(lock(&authenticator.login_cache).is_empty());
     }
 }

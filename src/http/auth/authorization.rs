@@ -1,22 +1,25 @@
 //! Identifies the caller of a request, and checks whether it may use the route.
 //!
-//! Plain HTTP on loopback trusts callers without credentials, because they are users of this machine. All
-//! other callers, and those that log in, are authorized by the same ACLs as Kafka requests.
+//! A request without credentials has the rights of the same client at the Kafka listeners: none if they all require a
+//! login, and otherwise those of `User:ANONYMOUS`. Users are authorized by the same ACLs as their Kafka requests. Only
+//! the [operator's token](crate::security::operator_token) gives full access.
 
 use std::sync::{Arc, OnceLock};
 
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use super::authentication::HttpAuthenticator;
+use super::authentication::{HttpAuthenticator, MatchedCredential, UserLogin};
 use crate::api::yakt_only::check_permission;
 use crate::controller::read_context::view;
 use crate::feed::PublishedState;
-use crate::http::HttpContext;
-use crate::http::response::{HttpError, MissingPermission};
-use crate::ids::ApiKey;
+use crate::http::response::{AccessRefusal, HttpError};
+use crate::http::{HttpContext, deferred_response};
+use crate::ids::{ApiKey, Millis, NO_BROKER, is_loopback};
+use crate::image::Image;
 use crate::metrics::LoginFailure;
 use crate::rules::authorize::{AclOperation, AclResource};
 use crate::rules::{Caller, CallerKind, ReadContext};
@@ -66,17 +69,33 @@ impl ConnectionInfo {
         Self { listener, client_host: String::new(), certificate_principal: OnceLock::new() }
     }
 
-    /// Whether callers without a login may do everything.
-    fn is_trusted(&self) -> bool {
+    /// Whether it is plain HTTP that only the programs of this machine can reach.
+    fn is_plain_loopback(&self) -> bool {
         !self.listener.is_tls && self.listener.is_loopback()
     }
+
+    /// Whether a password cannot be read on its way.
+    fn protects_passwords(&self) -> bool {
+        self.listener.is_tls || self.listener.is_loopback()
+    }
+}
+
+/// Who a request has proved to come from.
+enum Identity {
+    Anonymous,
+    Operator,
+    User(UserLogin),
 }
 
 /// The caller of a request.
 pub(crate) struct HttpCaller {
     /// The caller, as decisions see it.
     pub(crate) caller: Caller,
-    is_tls: bool,
+    credential: MatchedCredential,
+    /// Whether it has no credentials, and no rights without them.
+    pub(crate) must_log_in: bool,
+    /// Whether credentials could give it more permissions.
+    can_log_in: bool,
     /// Whether the listener accepts writes from this caller at all. ACLs apply as well.
     may_write: bool,
     /// Whether the listener would accept writes after a login.
@@ -86,28 +105,61 @@ pub(crate) struct HttpCaller {
 }
 
 impl HttpCaller {
-    fn new(
-        settings: &Settings,
-        connection_info: &ConnectionInfo,
-        principal: Option<String>,
-    ) -> Self {
-        let is_tls = connection_info.listener.is_tls;
+    fn new(settings: &Settings, connection_info: &ConnectionInfo, identity: Identity) -> Self {
+        let (host, is_tls) = (&connection_info.client_host, connection_info.listener.is_tls);
+        let requires_login = settings.requires_login(host);
         let accepts_writes =
             |is_authenticated| settings.takes_writes(&connection_info.listener, is_authenticated);
-        let may_write = accepts_writes(principal.is_some());
-        let may_write_after_login = accepts_writes(true);
         // Without an authorizer all users that log in may do everything, as in Kafka. But no Kafka request
         // returns the credentials of others.
-        let is_super_user =
-            principal.as_ref().is_some_and(|principal| settings.super_users.contains(principal));
-        let may_read_secrets = settings.authorizer_is_set || is_super_user || accepts_writes(false);
-        let host = &connection_info.client_host;
-        let caller = match principal {
-            Some(principal) => Caller { authenticated: true, ..named_caller(&principal, host) },
-            None if connection_info.is_trusted() => trusted_caller(host),
-            None => named_caller(ANONYMOUS, host),
+        let may_read_secrets =
+            settings.authorizer_is_set || (accepts_writes(false) && !requires_login);
+        let anonymous = Self {
+            caller: named_caller(ANONYMOUS, host),
+            credential: MatchedCredential::Fixed,
+            must_log_in: false,
+            can_log_in: false,
+            may_write: accepts_writes(false),
+            may_write_after_login: accepts_writes(true),
+            may_read_secrets,
         };
-        Self { caller, is_tls, may_write, may_write_after_login, may_read_secrets }
+        match identity {
+            Identity::Operator => Self {
+                caller: Caller::operator(host),
+                may_write: settings.takes_operator_writes(),
+                may_read_secrets: true,
+                ..anonymous
+            },
+            Identity::User(UserLogin { principal, credential }) => Self {
+                caller: Caller { authenticated: true, ..named_caller(&principal, host) },
+                credential,
+                may_write: accepts_writes(true),
+                may_read_secrets: may_read_secrets || settings.super_users.contains(&principal),
+                ..anonymous
+            },
+            // The users of this machine can read the whole log as the observer does. It does not know the super users.
+            Identity::Anonymous
+                if settings.node_id == NO_BROKER
+                    && !requires_login
+                    && connection_info.is_plain_loopback() =>
+            {
+                Self { caller: Caller::operator(host), ..anonymous }
+            }
+            Identity::Anonymous => Self {
+                // With HTTPS, callers have to log in even for what the ACLs allow everyone.
+                must_log_in: requires_login
+                    || (is_tls
+                        && settings.authorizer_is_set
+                        && !settings.super_users.contains(ANONYMOUS)),
+                can_log_in: is_tls || settings.authorizer_is_set,
+                ..anonymous
+            },
+        }
+    }
+
+    /// Whether its credentials would still be accepted. A response that waits or has no end must ask again.
+    pub(crate) fn is_login_current(&self, image: &Image, now: Millis) -> bool {
+        self.credential.is_current(image, now)
     }
 
     /// The context in which the caller's reads are authorized.
@@ -117,11 +169,6 @@ impl HttpCaller {
         settings: &'a Settings,
     ) -> ReadContext<'a> {
         view(state, settings, &self.caller, 0)
-    }
-
-    /// Whether a login could give the caller more permissions.
-    fn can_log_in(&self) -> bool {
-        self.is_tls && !self.caller.authenticated
     }
 
     /// Refuses callers that may not read salted passwords and the like.
@@ -142,7 +189,7 @@ impl HttpCaller {
     pub(crate) fn check_may_write(&self, message_prefix: &str) -> Result<(), HttpError> {
         if self.may_write {
             Ok(())
-        } else if self.can_log_in() && self.may_write_after_login {
+        } else if self.can_log_in && self.may_write_after_login {
             let text = format!("{message_prefix} unless you log in.");
             Err(HttpError::new(StatusCode::UNAUTHORIZED, text))
         } else {
@@ -152,13 +199,8 @@ impl HttpCaller {
     }
 }
 
-/// A caller without a login that may do everything.
-pub(crate) fn trusted_caller(host: &str) -> Caller {
-    Caller::new(CallerKind::TrustedClient, host)
-}
-
 /// A caller to which ACLs apply.
-pub(crate) fn named_caller(principal: &str, host: &str) -> Caller {
+fn named_caller(principal: &str, host: &str) -> Caller {
     Caller { principal: principal.into(), ..Caller::new(CallerKind::HttpClient, host) }
 }
 
@@ -179,66 +221,84 @@ impl AuthLayer {
         let connection_info = request.extensions().get::<Arc<ConnectionInfo>>().cloned();
         let connection_info =
             connection_info.unwrap_or_else(|| Arc::new(ConnectionInfo::loopback()));
-        let mut response = layer.handle_request(&connection_info, request, next_handler).await;
-        if response.status() == StatusCode::UNAUTHORIZED && layer.authenticator.accepts_tokens() {
-            super::super::response::add_bearer_challenge(&mut response);
-        }
-        response
+        let asks_for_password =
+            connection_info.protects_passwords() || is_tunnelled(request.headers());
+        let (response, can_log_in) =
+            layer.handle_request(&connection_info, request, next_handler).await;
+        deferred_response::map(response, move |mut response| {
+            match response.extensions_mut().remove::<AccessRefusal>() {
+                // Browsers ask for a user and a password only after this status.
+                Some(AccessRefusal(reason))
+                    if can_log_in || response.status() == StatusCode::UNAUTHORIZED =>
+                {
+                    ask_for_login(&reason, &connection_info, asks_for_password)
+                }
+                _ => response,
+            }
+        })
     }
 
+    /// The response, and whether credentials could give the caller more permissions.
     async fn handle_request(
         &self,
         connection_info: &ConnectionInfo,
         mut request: Request,
         next_handler: Next,
-    ) -> Response {
-        let client = match self.authenticate(connection_info, request.headers()).await {
-            Ok(principal) => principal,
+    ) -> (Response, bool) {
+        let identity = match self.authenticate(connection_info, request.headers()).await {
+            Ok(identity) => identity,
             // A wrong password does not hide what is public.
-            Err(_) if self.access == RouteAccess::OptionalLogin => None,
-            Err(error) => return error.into_response(),
+            Err(_) if self.access == RouteAccess::OptionalLogin => Identity::Anonymous,
+            Err(error) => return (error.into_response(), false),
         };
-        let client = Arc::new(HttpCaller::new(&self.context.settings, connection_info, client));
-        let mut response = match self.check_access(&client) {
+        let client = Arc::new(HttpCaller::new(&self.context.settings, connection_info, identity));
+        let response = match self.check_access(&client) {
             Ok(()) => {
                 request.extensions_mut().insert(Arc::clone(&client));
                 next_handler.run(request).await
             }
             Err(error) => error.into_response(),
         };
-        if client.can_log_in() && response.extensions().get::<MissingPermission>().is_some() {
-            // Browsers ask for a user and a password only after this status.
-            super::super::response::add_basic_challenge(&mut response);
-        }
-        response
+        (response, client.can_log_in)
     }
 
-    /// The authenticated principal, if there is one.
     async fn authenticate(
         &self,
         connection_info: &ConnectionInfo,
         headers: &HeaderMap,
-    ) -> Result<Option<String>, HttpError> {
-        let context = &self.context;
-        let is_tls = connection_info.listener.is_tls;
+    ) -> Result<Identity, HttpError> {
+        let (context, settings) = (&self.context, &self.context.settings);
         let host = &connection_info.client_host;
-        // Without an authorizer, plain HTTP ignores logins: proxies forward credentials that are meant for
-        // themselves.
-        let checks_login = is_tls || context.settings.authorizer_is_set;
-        if let Some(header) = headers.get(header::AUTHORIZATION).filter(|_| checks_login) {
-            if !is_tls && !connection_info.is_trusted() {
-                if context.settings.super_users.contains(ANONYMOUS) {
-                    return Ok(None);
+        let header = headers.get(header::AUTHORIZATION);
+        // Every listener takes it, because a tunnel or a published port does not end at the loopback address.
+        if let Some(header) = header
+            && let Some(result) =
+                self.authenticator.check_operator_token(context, header, host).await
+        {
+            return result.map(|()| Identity::Operator);
+        }
+        // On an open cluster, plain HTTP ignores logins: proxies forward credentials that are meant for themselves.
+        let requires_login = settings.requires_login(host);
+        let checks_login =
+            connection_info.listener.is_tls || settings.authorizer_is_set || requires_login;
+        if let Some(header) = header.filter(|_| checks_login) {
+            if !connection_info.protects_passwords() {
+                if !requires_login && settings.super_users.contains(ANONYMOUS) {
+                    return Ok(Identity::Anonymous);
                 }
                 let text = "Passwords are accepted over https only; this one was sent \
                             unencrypted: change it, and use https.";
                 return Err(HttpError::new(StatusCode::FORBIDDEN, text));
             }
-            return self.authenticator.authenticate_header(context, header, host).await.map(Some);
+            let login = self.authenticator.authenticate_header(context, header, host).await;
+            return login.map(Identity::User);
         }
         match connection_info.certificate_principal.get() {
-            None => Ok(None),
-            Some(Ok(principal)) => Ok(Some(principal.clone())),
+            None => Ok(Identity::Anonymous),
+            Some(Ok(principal)) => Ok(Identity::User(UserLogin {
+                principal: principal.clone(),
+                credential: MatchedCredential::Fixed,
+            })),
             Some(Err(reason)) => {
                 context.metrics.login_failed(LoginFailure::Credentials);
                 let text =
@@ -249,13 +309,8 @@ impl AuthLayer {
     }
 
     fn check_access(&self, client: &HttpCaller) -> Result<(), HttpError> {
-        let settings = &self.context.settings;
-        // As on Kafka's listeners, callers have to log in even for what the ACLs allow everyone.
-        let requires_login =
-            settings.authorizer_is_set && !settings.super_users.contains(ANONYMOUS);
-        if self.access != RouteAccess::OptionalLogin && requires_login && client.can_log_in() {
-            let text = "Log in with a client certificate, or with a user name and a password.";
-            return Err(HttpError::new(StatusCode::UNAUTHORIZED, text));
+        if self.access != RouteAccess::OptionalLogin && client.must_log_in {
+            return Err(HttpError::new(StatusCode::UNAUTHORIZED, "This cluster requires a login."));
         }
         let RouteAccess::Cluster(api, operation) = self.access else { return Ok(()) };
         let state = self.context.current_state();
@@ -266,4 +321,36 @@ impl AuthLayer {
             AclResource::Cluster,
         )?)
     }
+}
+
+/// Whether the client has connected to its own machine, as with `kubectl port-forward` or a published port.
+fn is_tunnelled(headers: &HeaderMap) -> bool {
+    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()?.parse().ok());
+    host.is_some_and(|host: Authority| is_loopback(host.host().trim_matches(['[', ']'])))
+}
+
+/// The status 401, with the ways to get in. Without `asks_for_password` a browser shows no dialog, into which a user
+/// would type a password that then crosses the network unencrypted.
+fn ask_for_login(
+    reason: &str,
+    connection_info: &ConnectionInfo,
+    asks_for_password: bool,
+) -> Response {
+    let users = match connection_info.listener.is_tls {
+        true => "Log in with a client certificate, or with a user name and a password.",
+        false if connection_info.protects_passwords() => "Log in with a user name and a password.",
+        false => "Users can log in only at an https:// listener.",
+    };
+    let text = format!(
+        "{reason} {users} An operator runs `yakt token` on this node, and sends the result as a Bearer token, or as \
+         the password of any user name. See docs/secure-http.md."
+    );
+    let mut response = HttpError::new(StatusCode::UNAUTHORIZED, text).into_response();
+    let basic = asks_for_password.then_some("Basic realm=\"yakt\"");
+    for challenge in basic.into_iter().chain(["Bearer realm=\"yakt\""]) {
+        response
+            .headers_mut()
+            .append(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
+    }
+    response
 }

@@ -131,6 +131,8 @@ function Status({ health, cluster }) {
     const text = since === null ? "not connected" : `connection lost at ${when(since)}`;
     return html`<p class="status" role="status"><span class="state bad">${text}</span></p>`;
   }
+  // The stream names the controllers only to a user who may describe the cluster.
+  if (quorum?.node === undefined) return html`<p class="status" role="status">connected</p>`;
   const isLed = quorum?.leader !== null;
   // An observer without a leader is cut off, and does not know whether there is one.
   const isObserver = quorum?.node === -1;

@@ -34,7 +34,8 @@ pub(crate) struct EntryJson {
     pub(crate) time: i64,
     /// Epoch of the leader that wrote it.
     epoch: i32,
-    /// The principal of the request; null for a change by the controller itself.
+    /// The principal of the request; null for a change by the controller itself. Without Describe on the cluster, this and
+    /// the next four fields are always null.
     pub(crate) principal: Option<String>,
     /// The client id of the request.
     pub(crate) client_id: Option<String>,

@@ -22,6 +22,7 @@ use super::work_queue::WorkQueue;
 use crate::describe::ChangeDescription;
 use crate::environment::spawn_blocking;
 use crate::http::HttpContext;
+use crate::http::auth::reader_rights::ChangeReader;
 use crate::http::csv_format::{AUDIT, CsvRequested};
 use crate::http::extractors::{CheckedExtractor, parse_flag};
 use crate::http::query_parameters::query_parameters;
@@ -99,11 +100,12 @@ pub(crate) async fn get_audit(
     Extension(names): Extension<DeletedNames>,
     Extension(SearchQueue(queue)): Extension<SearchQueue>,
     csv: Option<Extension<CsvRequested>>,
+    reader: ChangeReader,
     positions: PositionParser,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<AuditQuery>>,
 ) -> Result<Response, HttpError> {
     let AuditQuery { from, to, order, limit, before: before_parameter, fold, filter } = query;
-    filter.validate()?;
+    filter.validate(&reader.current_rights()?.0)?;
     let has_before = parse_flag("before", before_parameter)?.unwrap_or(false);
     // A file has no field for the changes that are left out.
     let folds = parse_flag("fold", fold)?.unwrap_or(false) && csv.is_none();
@@ -127,6 +129,9 @@ pub(crate) async fn get_audit(
     };
     warn_of_lag(&context, [from, to], &positions.warnings).await;
     let published_state = context.current_state();
+    let rights = reader.rights(&published_state)?;
+    let cursors = CursorWriter::new(&published_state).with_rights_tag(rights.tag());
+    let filter = filter.with_rights(rights);
     let log = Arc::new(CommittedLog::from_state(&published_state)?.with_names(names));
     log.wait_until_written().await;
     let warnings = positions.warnings;
@@ -158,7 +163,7 @@ pub(crate) async fn get_audit(
         let mut response = JsonReply { body: first_page, stamp }.into_response();
         // With it, `/v1/watch` continues where this log ends.
         let position = DeltaPosition::at_offset(stamp.offset);
-        let cursor = CursorWriter::new(&published_state).text(position, stamp.offset);
+        let cursor = cursors.text(position, stamp.offset);
         set_cursor_header(&mut response, &cursor);
         return Ok(response);
     }

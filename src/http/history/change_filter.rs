@@ -1,4 +1,4 @@
-//! Filters changes by their origin and by what was changed.
+//! Filters changes by their origin, by what was changed, and by the rights of their reader.
 
 use axum::extract::Query;
 use serde::Deserialize;
@@ -6,6 +6,7 @@ use serde::Deserialize;
 use super::audit_entry::{EntryJson, api_name};
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin, change_author};
 use crate::describe::{ACTIONS, ChangeAuthor, ChangeDescription, is_bookkeeping, is_routine};
+use crate::http::auth::reader_rights::ReaderRights;
 use crate::http::extractors::parse_flag;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::HttpError;
@@ -29,6 +30,8 @@ query_parameters! {
         who: OriginFilter,
         #[serde(flatten)]
         what: ActionFilter,
+        #[serde(skip)]
+        rights: ReaderRights,
     }
 }
 
@@ -168,9 +171,22 @@ impl ChangeFilter {
         }
     }
 
-    /// An error names the invalid value.
-    pub(crate) fn validate(&self) -> Result<(), HttpError> {
+    /// An error names the invalid value, or the permission that the reader lacks for this filter.
+    pub(crate) fn validate(&self, rights: &ReaderRights) -> Result<(), HttpError> {
+        rights.check_sees_history()?;
+        if self.who != OriginFilter::default() {
+            rights.check_describes_cluster()?;
+        }
         self.what.validate()
+    }
+
+    /// This filter, but only for what these rights show.
+    pub(crate) fn with_rights(self, rights: ReaderRights) -> Self {
+        Self { rights, ..self }
+    }
+
+    pub(crate) fn rights(&self) -> &ReaderRights {
+        &self.rights
     }
 
     /// Whether changes with this origin may match.
@@ -187,7 +203,7 @@ impl ChangeFilter {
 
     /// Whether this change matches, apart from the search text.
     pub(crate) fn matches_change(&self, origin: &RecordOrigin, change: &ChangeDescription) -> bool {
-        self.what.matches_change(change_author(origin), change)
+        self.what.matches_change(change_author(origin), change) && self.rights.sees_change(change)
     }
 
     /// Whether changes with this action, of any of these topics, may match. An empty name stands for no topic.

@@ -14,6 +14,7 @@ use super::log_index::{ChangeCounts, LogIndex, ReadBudget};
 use super::offset_or_time::{OffsetOrTime, PositionParser};
 use super::work_queue::WorkQueue;
 use crate::http::HttpContext;
+use crate::http::auth::reader_rights::ChangeReader;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply, end_stamp};
@@ -86,11 +87,15 @@ pub(crate) async fn get_timeline(
     Extension(TimelineCounter(queue)): Extension<TimelineCounter>,
     Extension(index): Extension<LogIndex>,
     Extension(names): Extension<DeletedNames>,
+    reader: ChangeReader,
     positions: PositionParser,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<TimelineQuery>>,
 ) -> Result<JsonReply<TimelineJson>, HttpError> {
     let TimelineQuery { from, to, slots, filter } = query;
-    filter.validate()?;
+    let state = context.current_state();
+    let rights = reader.rights(&state)?;
+    filter.validate(&rights)?;
+    let filter = filter.with_rights(rights);
     let slot_count = match slots.as_deref().map(str::parse) {
         None => DEFAULT_SLOTS,
         Some(Ok(slots)) if (1..=SLOTS_MAX).contains(&slots) => slots,
@@ -100,7 +105,6 @@ pub(crate) async fn get_timeline(
     };
     let now_ms = context.clock.now();
     let (from, to) = (positions.parse_optional("from", from)?, positions.parse_optional("to", to)?);
-    let state = context.current_state();
     let stamp = end_stamp(&state.image);
     let log = CommittedLog::from_state(&state)?.with_names(names);
     log.wait_until_written().await;

@@ -15,6 +15,7 @@ use super::state_builder::StateBuilder;
 use crate::describe;
 use crate::describe::ChangeDescription;
 use crate::http::HttpContext;
+use crate::http::auth::reader_rights::ChangeReader;
 use crate::http::extractors::{CheckedExtractor, require_field};
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply, end_stamp};
@@ -57,10 +58,14 @@ pub(crate) struct DiffJson {
 pub(crate) async fn get_diff(
     State(context): State<HttpContext>,
     Extension(states): Extension<PastStates>,
+    reader: ChangeReader,
     positions: PositionParser,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DiffQuery>>,
 ) -> Result<Response, HttpError> {
     let DiffQuery { from, to, skip, limit, what: filter } = query;
+    let state = context.current_state();
+    let rights = reader.rights(&state)?;
+    rights.check_sees_history()?;
     filter.validate()?;
     let limit = match limit.as_deref().map(str::parse) {
         None => DEFAULT_LIMIT,
@@ -77,7 +82,7 @@ pub(crate) async fn get_diff(
         positions.parse("from", &require_field("from", from)?)?,
         positions.parse_optional("to", to.filter(|text| !is_now(text)))?,
     );
-    let log = CommittedLog::from_state(&context.current_state())?;
+    let log = CommittedLog::from_state(&state)?;
     log.wait_until_written().await;
     let compare = move |builder: &StateBuilder| {
         let from_state = match build_past_state(builder, &log, from)? {
@@ -93,8 +98,9 @@ pub(crate) async fn get_diff(
             (&from_state.image, to_state.as_ref().map_or(&log.image, |past| &past.image));
         let page = skip..skip.saturating_add(limit);
         let (mut changes, mut match_count) = (Vec::new(), 0);
-        let mut add_if_on_page = |change: ChangeDescription| {
-            if filter.matches_change_and_text(&change) {
+        let mut add_if_on_page = |mut change: ChangeDescription| {
+            rights.redact(&mut change);
+            if filter.matches_change_and_text(&change) && rights.sees_change(&change) {
                 changes.extend(page.contains(&match_count).then_some(change));
                 match_count += 1;
             }

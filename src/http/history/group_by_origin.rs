@@ -106,15 +106,21 @@ impl EntryHead {
     pub(super) fn to_entry(
         &self,
         batch: &Batch,
-        changes: Vec<ChangeDescription>,
+        mut changes: Vec<ChangeDescription>,
         filter: &ChangeFilter,
         effects: impl FnOnce() -> PartitionEffects,
     ) -> Option<EntryJson> {
         if changes.is_empty() {
             return None;
         }
-        let effects = (!filter.selects_resource()).then(effects);
-        let cause = (&self.origin, self.reason);
+        let rights = filter.rights();
+        changes.iter_mut().for_each(|change| rights.redact(change));
+        // The effects count the partitions of all topics.
+        let effects = (!filter.selects_resource() && rights.describes_cluster()).then(effects);
+        let cause = match rights.describes_cluster() {
+            true => (&self.origin, self.reason),
+            false => (&RecordOrigin::background_task(BackgroundTask::Unknown), None),
+        };
         let entry = EntryJson::new(batch, self.offset, self.record_count, cause, changes, effects);
         filter.matches_entry(&entry).then_some(entry)
     }

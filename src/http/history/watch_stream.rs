@@ -4,9 +4,13 @@
 //! that it received. So an id is the cursor behind its event, a client whose cursor does not fit this log gets an
 //! event that says so, and ids without an event keep its position current. A node that cannot judge the cursor ends
 //! the stream after a warning, and so does a listener at its limit of connections.
+//!
+//! A stream ends when the login of its client ends, or its rights change. The id that it then resumes with is older than
+//! these rights, so it gets the same event as for another log.
 
 mod log_part;
 mod shared_reader;
+mod stream_rights;
 
 use std::convert::Infallible;
 use std::mem;
@@ -33,6 +37,7 @@ use super::previous_values::PreviousValues;
 use super::state_at::PastStates;
 use crate::describe::resource_names::UNKNOWN_NAMES_WARNING;
 use crate::http::HttpContext;
+use crate::http::auth::reader_rights::{ChangeReader, ReaderRights};
 use crate::http::connections::ShutdownSignal;
 use crate::http::extractors::{CheckedExtractor, parse_flag};
 use crate::http::open_connections::ShortConnection;
@@ -40,12 +45,13 @@ use crate::http::query_parameters::query_parameters;
 use crate::http::query_warnings::QueryWarnings;
 use crate::http::response::HttpError;
 use crate::http::v1::deltas::CURSOR_SCHEMA;
-use crate::http::v1::deltas::cursor::{ClientCursor, CursorWriter, DeltaPosition, exact_cursor};
+use crate::http::v1::deltas::cursor::{ClientCursor, CursorWriter, DeltaPosition};
 use crate::ids::{Epoch, Offset};
 use crate::metrics::GaugeGuard;
 
 pub(in crate::http) use shared_reader::SharedLogReader;
 use shared_reader::{QuorumUpdate, WatchUpdate};
+use stream_rights::{StreamRights, may_resume_at};
 
 /// How long a client waits before it reconnects.
 const RECONNECT_DELAY: Duration = Duration::from_secs(2);
@@ -81,10 +87,11 @@ pub(crate) async fn get_watch_stream(
     Extension(warnings): Extension<QueryWarnings>,
     short_connection: Option<Extension<ShortConnection>>,
     shutdown: Option<Extension<ShutdownSignal>>,
+    client: ChangeReader,
     headers: HeaderMap,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<WatchQuery>>,
 ) -> Result<Response, HttpError> {
-    query.filter.validate()?;
+    query.filter.validate(&client.current_rights()?.0)?;
     let has_before = parse_flag("before", query.before)?;
     let folds = parse_flag("fold", query.fold)?.unwrap_or(false);
     // Some clients send the header before they have an id.
@@ -104,13 +111,22 @@ pub(crate) async fn get_watch_stream(
     let state = context.user_visible_state();
     let end = state.log.end();
     let quorum = QuorumUpdate::from(&*state);
-    let position = position.ok().map(|position| position.unwrap_or(end));
-    let ids = EventIds { cursors: CursorWriter::new(&state), is_exact: has_exact_ids };
+    let rights = client.rights(&state)?;
+    let has_other_rights =
+        cursor.is_some_and(|cursor| !may_resume_at(cursor, &rights, &state.image));
+    let position = position
+        .ok()
+        .map(|position| if has_other_rights { UNKNOWN_POSITION } else { position.unwrap_or(end) });
+    let cursors = CursorWriter::new(&state).with_rights_tag(rights.tag());
+    let ids = EventIds { cursors, is_exact: has_exact_ids };
     // The client keeps its own cursor until it gets a change or `reset`.
     let first_id = last_id.or_else(|| position.map(|position| ids.at_offset(position)));
     let refusal = short_connection.and_then(|connection| connection.keep().err());
     let retry = if refusal.is_some() { OVERLOAD_RECONNECT_DELAY } else { RECONNECT_DELAY };
-    let hello = encode_event("hello", first_id.as_deref(), &quorum);
+    let hello = match rights.describes_cluster() {
+        true => encode_event("hello", first_id.as_deref(), &quorum),
+        false => encode_event("hello", first_id.as_deref(), &serde_json::json!({})),
+    };
     if let Some(lag) = lag {
         lag.warn(&warnings);
     }
@@ -129,6 +145,7 @@ pub(crate) async fn get_watch_stream(
         has_warned_of_names: false,
         updates,
         reader,
+        rights: Some(StreamRights::new(client, &rights, &state.image)),
         filter: query.filter,
         should_fold_entries: folds,
         has_exact_ids,
@@ -211,7 +228,7 @@ impl EventIds {
     /// The id for an end offset within a batch of this epoch, which may be newer than that state.
     fn in_epoch(&self, offset: Offset, epoch: Epoch) -> String {
         if self.is_exact {
-            exact_cursor(DeltaPosition::at_offset(offset), offset, epoch)
+            self.cursors.text_in_epoch(DeltaPosition::at_offset(offset), offset, epoch)
         } else {
             self.at_offset(offset)
         }
@@ -235,6 +252,8 @@ fn warning_event(id: Option<&str>, text: &str) -> Bytes {
 struct Watcher {
     reader: SharedLogReader,
     updates: watch_channel::Receiver<Arc<WatchUpdate>>,
+    /// `None`: the stream has no client, in a test.
+    rights: Option<StreamRights>,
     filter: ChangeFilter,
     should_fold_entries: bool,
     has_exact_ids: bool,
@@ -266,16 +285,19 @@ impl Watcher {
                 .await
                 .ok()?
                 .clone();
-            let ids = EventIds { cursors: update.cursors.clone(), is_exact: self.has_exact_ids };
+            let (rights_tag, sees_quorum) =
+                self.unchanged_rights().map(|rights| (rights.tag(), rights.describes_cluster()))?;
+            let cursors = update.cursors.clone().with_rights_tag(rights_tag);
+            let ids = EventIds { cursors, is_exact: self.has_exact_ids };
             let oldest = update.log.as_ref().map_or(0, |log| log.first_offset());
             if self.next_offset < oldest {
-                // The client's position is too old, or from another log.
+                // The client's position is too old, from another log, or from other rights.
                 (self.next_offset, self.min_update_offset) = (update.end_offset, update.end_offset);
                 let id = ids.at_offset(self.next_offset);
                 break encode_event("reset", Some(&id), &Reset { oldest });
             }
             let current_offset = self.next_offset;
-            if update.quorum != self.last_quorum_update {
+            if sees_quorum && update.quorum != self.last_quorum_update {
                 self.last_quorum_update.clone_from(&update.quorum);
                 break encode_event("quorum", Some(&ids.at_offset(current_offset)), &update.quorum);
             }
@@ -320,6 +342,11 @@ impl Watcher {
         Some(next_event)
     }
 
+    /// The client's rights in the newest state; `None`: they are not those with which the stream began.
+    fn unchanged_rights(&mut self) -> Option<ReaderRights> {
+        self.rights.as_mut().map_or_else(|| Some(ReaderRights::default()), StreamRights::check)
+    }
+
     /// The text for the next part of the log, and where that part ends.
     async fn render_next_part(
         &mut self,
@@ -331,7 +358,11 @@ impl Watcher {
             // Without an id, the client keeps its own.
             return Some((warning_event(None, UNKNOWN_NAMES_WARNING), self.next_offset));
         }
-        let (filter, folds) = (&self.filter, self.should_fold_entries);
+        // The part can be newer than the last check.
+        let rights = Some(self.unchanged_rights()?).filter(|rights| !rights.sees_everything());
+        let limited_filter = rights.map(|rights| self.filter.clone().with_rights(rights));
+        let (filter, folds) =
+            (limited_filter.as_ref().unwrap_or(&self.filter), self.should_fold_entries);
         let text = match &mut self.previous_values {
             // This text is not shared, so that other streams do not wait for a past state.
             Some(values) => {
@@ -392,6 +423,7 @@ mod tests {
         Watcher {
             reader,
             updates,
+            rights: None,
             filter,
             should_fold_entries: false,
             has_exact_ids: false,

@@ -7,6 +7,7 @@ use axum::response::Response;
 use futures::future::Either;
 
 use crate::http::HttpContext;
+use crate::http::auth::reader_rights::{ChangeReader, ReaderRights};
 use crate::http::extractors::{JsonObject, LenientFields, require_field};
 use crate::http::legacy::record_json::{self, KeyedRecordJson};
 use crate::http::query_parameters::{Parameter, ParameterKind};
@@ -44,11 +45,12 @@ pub(in crate::http) async fn post_broker_mgmt(
     State(context): State<HttpContext>,
     Extension(scheduler): Extension<PollScheduler>,
     Extension(warnings): Extension<QueryWarnings>,
+    reader: ChangeReader,
     JsonObject(body): JsonObject,
 ) -> Result<Response, HttpError> {
-    let cursor = parse_cursor(&context, &body, &warnings).await?;
+    let cursor = parse_cursor(&context, &reader, &body, &warnings).await?;
     let small_kinds = ObjectKinds::BROKER | ObjectKinds::PRODUCER_IDS;
-    answer_poll(&context, &scheduler, cursor, small_kinds, |_| true).await
+    answer_poll(&context, &scheduler, &reader, cursor, small_kinds, |_| true).await
 }
 
 /// `POST client_mgmt`.
@@ -56,15 +58,17 @@ pub(in crate::http) async fn post_client_mgmt(
     State(context): State<HttpContext>,
     Extension(scheduler): Extension<PollScheduler>,
     Extension(warnings): Extension<QueryWarnings>,
+    reader: ChangeReader,
     JsonObject(body): JsonObject,
 ) -> Result<Response, HttpError> {
-    let cursor = parse_cursor(&context, &body, &warnings).await?;
+    let cursor = parse_cursor(&context, &reader, &body, &warnings).await?;
     let for_clients = |key: &str| !key.starts_with("RegistrationChangeBrokerRecord:");
-    answer_poll(&context, &scheduler, cursor, ObjectKinds::BROKER, for_clients).await
+    answer_poll(&context, &scheduler, &reader, cursor, ObjectKinds::BROKER, for_clients).await
 }
 
 async fn parse_cursor(
     context: &HttpContext,
+    reader: &ChangeReader,
     body: &LenientFields,
     warnings: &QueryWarnings,
 ) -> Result<DeltaCursor, HttpError> {
@@ -74,7 +78,7 @@ async fn parse_cursor(
         None => body.get_number("offset")?.map(ClientCursor::from_number),
     };
     if let Some(cursor) = cursor {
-        return cursor_from_offset(context, cursor, warnings).await;
+        return cursor_from_offset(context, reader, cursor, warnings).await;
     }
     let time = require_field("timestamp", body.get_seconds_as_ms("timestamp")?)?;
     cursor_from_time(context, "timestamp", time, warnings).await
@@ -84,6 +88,7 @@ async fn parse_cursor(
 async fn answer_poll(
     context: &HttpContext,
     scheduler: &PollScheduler,
+    reader: &ChangeReader,
     cursor: DeltaCursor,
     small_kinds: ObjectKinds,
     is_selected: fn(&str) -> bool,
@@ -91,10 +96,13 @@ async fn answer_poll(
     scheduler.turns().wait_for_turn().await;
     let state = context.current_state();
     let (image, now) = (state.image.clone(), context.clock.now());
+    let rights = reader.rights(&state)?;
+    let cursors = CursorWriter::new(&state).with_rights_tag(rights.tag());
     let mut response =
-        changed_records_by_key(scheduler, image, now, cursor, small_kinds, is_selected).await?;
+        changed_records_by_key(scheduler, image, rights, now, cursor, small_kinds, is_selected)
+            .await?;
     let end = state.image.end_offset();
-    CursorWriter::new(&state).set_headers(&mut response, DeltaPosition::at_offset(end), end);
+    cursors.set_headers(&mut response, DeltaPosition::at_offset(end), end);
     Ok(response)
 }
 
@@ -102,6 +110,7 @@ async fn answer_poll(
 pub(crate) async fn changed_records_by_key(
     scheduler: &PollScheduler,
     image: Image,
+    rights: ReaderRights,
     now: Millis,
     cursor: DeltaCursor,
     small_kinds: ObjectKinds,
@@ -121,13 +130,24 @@ pub(crate) async fn changed_records_by_key(
     let is_short = start_position
         .deleted_objects(&image, large_object_kinds())
         .nth(SHORT_SEARCH_MAX)
-        .is_none();
-    let search = move || (sorted_records(&image, start_position, small_kinds, is_selected), image);
-    let (sorted_entries, image) = scheduler.run_search(is_short, search).await?;
+        .is_none()
+        && (!rights.depends_on_acls()
+            || image.has_few_changes_since(
+                start_position.after_offset,
+                ObjectKinds::ACL,
+                SHORT_SEARCH_MAX,
+            ));
+    let search = move || {
+        let start_position = start_position.for_reader(&image, &rights);
+        let entries = sorted_records(&image, &rights, start_position, small_kinds, is_selected);
+        (entries, start_position, image, rights)
+    };
+    let (sorted_entries, start_position, image, rights) =
+        scheduler.run_search(is_short, search).await?;
     let stamp = end_stamp(&image);
     let cache = scheduler.records_cache();
     let write = async move |body| {
-        write_records_by_key(&cache, &image, start_position, sorted_entries, body).await
+        write_records_by_key(&cache, &image, &rights, start_position, sorted_entries, body).await
     };
     Ok(scheduler.throttle_response_body(response::stream_json(
         start_position.is_full_state,
@@ -164,6 +184,7 @@ fn large_object_kinds() -> ObjectKinds {
 /// together, so that they count as one piece of the response while a client does not read them.
 fn sorted_records(
     image: &Image,
+    rights: &ReaderRights,
     start_position: Since,
     small_kinds: ObjectKinds,
     is_selected: fn(&str) -> bool,
@@ -174,9 +195,12 @@ fn sorted_records(
         .deleted_objects(image, large_object_kinds())
         .filter(|change| !is_recreated(image, change));
     let changes = image.changed_since(start_position.after_offset, small_kinds).chain(deletions);
+    let changes = changes.filter(rights.object_filter());
     let records = changes.flat_map(|change| record_json::change_records(image, &change));
     // The key of a block is its first id, so the next block of a broker does not overwrite it.
-    let has_blocks = small_kinds.has(ObjectKinds::PRODUCER_IDS) && !start_position.is_full_state;
+    let has_blocks = small_kinds.has(ObjectKinds::PRODUCER_IDS)
+        && !start_position.is_full_state
+        && rights.describes_cluster();
     let replaced_blocks = image.producer_blocks_replaced_since(start_position.after_offset);
     let replaced_blocks = replaced_blocks.filter(|_| has_blocks).into_iter().flatten();
     let records = records.chain(replaced_blocks.map(record_json::replaced_block_record));
@@ -195,13 +219,17 @@ fn sorted_records(
 async fn write_records_by_key(
     cache: &JsonCache,
     image: &Image,
+    rights: &ReaderRights,
     since: Since,
     sorted_entries: Vec<u8>,
     body: BodyStream,
 ) {
     let changes = image.changed_since(since.after_offset, large_object_kinds());
     let sorted_entries = (!sorted_entries.is_empty()).then_some(sorted_entries);
-    let entries = sorted_entries.into_iter().map(Either::Left).chain(changes.map(Either::Right));
+    let mut is_visible = rights.object_filter();
+    let changes = changes.map(move |change| is_visible(&change).then_some(Either::Right(change)));
+    let entries =
+        sorted_entries.into_iter().map(|entries| Some(Either::Left(entries))).chain(changes);
     let write = |entry: Either<Vec<u8>, ObjectChange<'_>>, chunk: &mut Vec<u8>| match entry {
         Either::Left(entries) => chunk.extend(entries),
         Either::Right(change) => cache.write(image, &change, chunk, |chunk| {

@@ -5,14 +5,15 @@
 //! [`cursor`] of a response back gets only later changes. Times work, too. They are taken one second earlier than
 //! given, because the clocks of leaders differ: a repeated change is harmless, a missing one is not.
 //!
-//! If the cursor may come from another log, or the tombstones of deleted objects do not reach back far enough, a
-//! response is *full*: it has everything that exists, and replaces what the caller had.
+//! If the cursor may come from another log or from other rights, or the tombstones of deleted objects do not reach back far
+//! enough, a response is *full*: it has everything that the caller may see, and replaces what the caller had.
 
 pub(in crate::http) mod cursor;
 pub(in crate::http) mod delta_json;
 pub(in crate::http) mod json_cache;
 pub(in crate::http) mod poll_scheduler;
 
+use std::iter;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +28,7 @@ use utoipa::ToSchema;
 
 use crate::feed::PublishedState;
 use crate::http::HttpContext;
+use crate::http::auth::reader_rights::{ChangeReader, ReaderRights};
 use crate::http::connections::ShutdownSignal;
 use crate::http::deferred_response;
 use crate::http::extractors::CheckedExtractor;
@@ -108,9 +110,10 @@ pub(in crate::http) async fn cursor_from_time(
 }
 
 /// A cursor from another node may be ahead of this one, so it is judged after this node has caught up. One that may come
-/// from another log leads to the full state.
+/// from another log, or names other rights, leads to the full state.
 pub(in crate::http) async fn cursor_from_offset(
     context: &HttpContext,
+    reader: &ChangeReader,
     cursor: ClientCursor,
     warnings: &QueryWarnings,
 ) -> Result<DeltaCursor, HttpError> {
@@ -124,7 +127,9 @@ pub(in crate::http) async fn cursor_from_offset(
     let DeltaPosition { offset, read_start } = cursor.position;
     // Without a recovery, an offset beyond the end is the caller's mistake, which `Since::new` reports.
     let is_trusted = cursor.is_bare_offset() && state.image.recent_recovery().is_none();
-    Ok(if !is_trusted && !cursor.is_from_log(&state) {
+    let is_usable =
+        (is_trusted || cursor.is_from_log(&state)) && cursor.fits_rights(&reader.rights(&state)?);
+    Ok(if !is_usable {
         DeltaCursor::Offset(0)
     } else if offset < read_start {
         DeltaCursor::Page(cursor.position)
@@ -172,6 +177,12 @@ impl Since {
         })
     }
 
+    /// This start, or the full state if the rights have changed since.
+    pub(in crate::http) fn for_reader(self, image: &Image, rights: &ReaderRights) -> Self {
+        let has_changed = || rights.last_change_after(image, self.deleted_after).is_some();
+        if self.is_full_state || has_changed() { Self::FULL } else { self }
+    }
+
     pub(in crate::http) fn changes(
         self,
         image: &Image,
@@ -195,7 +206,7 @@ impl Since {
 
 /// The JSON schema of a parameter that takes a number or an exact cursor.
 pub(in crate::http) const CURSOR_SCHEMA: &str =
-    r#"{"anyOf": [{"type": "integer"}, {"type": "string", "pattern": "^[0-9]+(-[0-9]+){3}$"}]}"#;
+    r#"{"anyOf": [{"type": "integer"}, {"type": "string", "pattern": "^[0-9]+(-[0-9]+){3,4}$"}]}"#;
 
 query_parameters! {
     #[derive(Deserialize)]
@@ -226,7 +237,7 @@ pub(crate) struct Deltas {
     next: i64,
     /// Log time of the last record below it.
     time: i64,
-    /// true: drop your copy first. This response and its further pages have everything that exists.
+    /// true: drop your copy first. This response and its further pages have everything that you may see.
     full: bool,
     /// true: further pages follow. Until the last one, your copy is not a state that the cluster has had.
     more: bool,
@@ -241,6 +252,7 @@ pub(crate) async fn get_deltas(
     Extension(warnings): Extension<QueryWarnings>,
     short_connection: Option<Extension<ShortConnection>>,
     shutdown: Option<Extension<ShutdownSignal>>,
+    reader: ChangeReader,
     requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DeltasQuery>>,
 ) -> Result<Response, HttpError> {
@@ -251,7 +263,7 @@ pub(crate) async fn get_deltas(
             let cursor = ClientCursor::parse(after_text).ok_or_else(|| {
                 HttpError::bad_request("after must be a whole number, or the cursor of a response.")
             })?;
-            cursor_from_offset(&context, cursor, &warnings).await?
+            cursor_from_offset(&context, &reader, cursor, &warnings).await?
         }
         (None, Some(since_text)) => {
             let millis = since_text.parse().ok().filter(|number| !UNIX_SECONDS.contains(number));
@@ -268,7 +280,7 @@ pub(crate) async fn get_deltas(
             cursor_from_time(&context, "since", time, &warnings).await?
         }
         (None, None) => {
-            cursor_from_offset(&context, ClientCursor::from_number(0), &warnings).await?
+            cursor_from_offset(&context, &reader, ClientCursor::from_number(0), &warnings).await?
         }
     };
     let kinds = query.kinds.as_deref().map_or(Ok(ObjectKinds::ALL), parse_kinds)?;
@@ -291,8 +303,10 @@ pub(crate) async fn get_deltas(
     if let Some(past) = requested_state.past_state() {
         // A past state does not change.
         scheduler.turns().wait_for_turn().await;
+        let rights = reader.rights(&requested_state.latest_state)?;
         let (image, page) =
-            compute_delta_page(&scheduler, past.image.clone(), cursor, kinds, limit).await?;
+            compute_delta_page(&scheduler, past.image.clone(), rights, cursor, kinds, limit)
+                .await?;
         return Ok(past.keep_until_sent(stream_page(&context, &scheduler, image, page)));
     }
     let shutdown = shutdown.map(|Extension(signal)| signal);
@@ -305,14 +319,23 @@ pub(crate) async fn get_deltas(
     let wait = wait.min(WAIT_TIME_MAX.saturating_sub(started_at.elapsed()));
     Ok(deferred_response::defer(async move {
         let _counted = (!wait.is_zero()).then(|| context.metrics.http.polls.count_until_dropped());
-        let compute_page = |image| compute_delta_page(&scheduler, image, cursor, kinds, limit);
-        let published = &context.published;
-        let (is_empty, response) =
-            wait_for_changes(&scheduler, published, shutdown.as_ref(), kinds, wait, compute_page)
-                .await
-                .map(|(image, page)| {
-                    (page.is_empty(), stream_page(&context, &scheduler, image, page))
-                })?;
+        let (reader, scheduler) = (&reader, &scheduler);
+        let compute_page = |state: Arc<PublishedState>, cursor| async move {
+            let rights = reader.rights(&state)?;
+            compute_delta_page(scheduler, state.image.clone(), rights, cursor, kinds, limit).await
+        };
+        let (published, kinds) = (&context.published, reader.with_security_kinds(kinds));
+        let (is_empty, response) = wait_for_changes(
+            scheduler,
+            published,
+            shutdown.as_ref(),
+            kinds,
+            wait,
+            cursor,
+            compute_page,
+        )
+        .await
+        .map(|(image, page)| (page.is_empty(), stream_page(&context, scheduler, image, page)))?;
         // After an empty page, the program would ask again at once.
         if let Some(reason) = wait_refusal.filter(|_| is_empty) {
             return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, reason));
@@ -339,14 +362,15 @@ fn is_stopping(context: &HttpContext, shutdown: Option<&ShutdownSignal>) -> bool
 }
 
 /// The result of `compute_page` as soon as it has changes, or when the wait is over or the node stops. `compute_page` gets
-/// a copy of the image, because it may take long, and no new state can be published while the current one is borrowed.
+/// a copy of the state, because it may take long, and no new state can be published while the current one is borrowed.
 async fn wait_for_changes<F: Future<Output = Result<(Image, DeltaPage), HttpError>>>(
     scheduler: &PollScheduler,
     published: &watch::Receiver<Arc<PublishedState>>,
     shutdown: Option<&ShutdownSignal>,
     kinds: ObjectKinds,
     wait: Duration,
-    compute_page: impl Fn(Image) -> F,
+    mut cursor: DeltaCursor,
+    compute_page: impl Fn(Arc<PublishedState>, DeltaCursor) -> F,
 ) -> Result<(Image, DeltaPage), HttpError> {
     let deadline = Instant::now() + wait;
     // `None`: the next page is the response, even if it is empty.
@@ -356,11 +380,15 @@ async fn wait_for_changes<F: Future<Output = Result<(Image, DeltaPage), HttpErro
         subscription.iter_mut().for_each(watch::Receiver::mark_unchanged);
         // A waiting poll keeps neither the copy of the image nor the memory of the search.
         let search = {
-            let image = published.borrow().image.clone();
-            Box::pin(compute_page(image))
+            let state = Arc::clone(&published.borrow());
+            Box::pin(compute_page(state, cursor))
         };
         let changes = match (search.await?, &mut subscription) {
-            ((_, page), Some(changes)) if page.is_empty() => changes,
+            ((_, page), Some(changes)) if page.is_empty() => {
+                // The changes that the caller does not see are searched only once.
+                cursor = DeltaCursor::Page(page.end_position());
+                changes
+            }
             (result, _) => return Ok(result),
         };
         let change = async {
@@ -380,14 +408,18 @@ async fn wait_for_changes<F: Future<Output = Result<(Image, DeltaPage), HttpErro
 async fn compute_delta_page(
     scheduler: &PollScheduler,
     image: Image,
+    rights: ReaderRights,
     cursor: DeltaCursor,
     kinds: ObjectKinds,
     limit: usize,
 ) -> Result<(Image, DeltaPage), HttpError> {
-    let after_offset = Since::new(&image, cursor)?.after_offset;
-    let is_short = image.has_few_changes_since(after_offset, kinds, SHORT_SEARCH_MAX);
+    let searched_kinds = if rights.depends_on_acls() { kinds | ObjectKinds::ACL } else { kinds };
+    let start = Since::new(&image, cursor)?;
+    let is_short =
+        image.has_few_changes_since(start.after_offset, searched_kinds, SHORT_SEARCH_MAX)
+            && (start.is_full_state || !start.for_reader(&image, &rights).is_full_state);
     let search = move || {
-        let page = DeltaPage::new(&image, cursor, kinds, limit)?;
+        let page = DeltaPage::new(&image, rights, cursor, kinds, limit)?;
         Ok((image, page))
     };
     scheduler.run_search(is_short, search).await?
@@ -426,8 +458,8 @@ const KINDS: &[(&str, ObjectKinds)] = &[
 ];
 
 /// The changes in a response.
-#[derive(Clone, Copy)]
 struct DeltaPage {
+    rights: ReaderRights,
     start: Since,
     kinds: ObjectKinds,
     /// Number of changes, in order.
@@ -442,38 +474,40 @@ impl DeltaPage {
     /// About `limit` changes. Those of one record stay together.
     fn new(
         image: &Image,
+        rights: ReaderRights,
         cursor: DeltaCursor,
         kinds: ObjectKinds,
         limit: usize,
     ) -> Result<Self, HttpError> {
-        let start = Since::new(image, cursor)?;
-        let end_stamp = end_stamp(image);
-        let mut page = Self { start, kinds, change_count: 0, end_stamp, read_start: 0 };
+        let start = Since::new(image, cursor)?.for_reader(image, &rights);
+        let (mut end_stamp, mut change_count, mut read_start) = (end_stamp(image), 0, 0);
         let (mut last_offset, mut newest_stamp) = (Offset::MAX, None);
-        for ObjectChange { stamp, .. } in page.remaining_changes(image) {
+        for ObjectChange { stamp, .. } in
+            changes_from(image, start, kinds).filter(rights.object_filter())
+        {
             if let Some(Stamp { time, .. }) = newest_stamp.filter(|_| stamp.offset > last_offset) {
-                page.end_stamp = Stamp { offset: last_offset + 1, time };
+                end_stamp = Stamp { offset: last_offset + 1, time };
                 break;
             }
             newest_stamp = newest_stamp.max(Some(stamp));
-            page.change_count += 1;
-            if page.change_count == limit {
-                (last_offset, page.read_start) = if start.is_full_state {
-                    end_of_first_page(image, stamp.offset, limit)
+            change_count += 1;
+            if change_count == limit {
+                (last_offset, read_start) = if start.is_full_state {
+                    end_of_first_page(image, &rights, stamp.offset, limit)
                 } else {
                     (stamp.offset, start.deleted_after + 1)
                 };
             }
         }
-        Ok(page)
+        Ok(Self { rights, start, kinds, change_count, end_stamp, read_start })
     }
 
-    fn is_empty(self) -> bool {
+    fn is_empty(&self) -> bool {
         self.change_count == 0 && !self.start.is_full_state
     }
 
     /// Where the next page begins.
-    fn end_position(self) -> DeltaPosition {
+    fn end_position(&self) -> DeltaPosition {
         let offset = self.end_stamp.offset;
         DeltaPosition {
             offset,
@@ -481,27 +515,47 @@ impl DeltaPage {
         }
     }
 
-    /// The changes of this page and of all later ones, in order.
-    fn remaining_changes(self, image: &Image) -> impl Iterator<Item = ObjectChange<'_>> {
-        let deleted_after = (!self.start.is_full_state).then_some(self.start.deleted_after);
-        let changes = image.changes_in_order(self.start.after_offset, self.kinds, deleted_after);
-        // The tombstone of a broker reports its end. A replaced incarnation is not a change here.
-        changes.filter(|change| !matches!(change.what, ChangedObject::Closed(..)))
+    /// The changes in the response, with `None` for each that is left out. They are found while they are sent, because a
+    /// slow reader would hold a list of them for long.
+    fn changes<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = Option<ObjectChange<'a>>> {
+        let (mut is_visible, mut remaining_count) =
+            (self.rights.object_filter(), self.change_count);
+        let mut changes = changes_from(image, self.start, self.kinds);
+        iter::from_fn(move || {
+            let change = (remaining_count > 0)
+                .then(|| changes.next())?
+                .map(|it| Some(it).filter(&mut is_visible))?;
+            remaining_count -= usize::from(change.is_some());
+            Some(change)
+        })
     }
+}
 
-    /// The changes in the response. They are found while they are sent, because a slow reader would hold a
-    /// list of them for long.
-    fn into_changes(self, image: &Image) -> impl Iterator<Item = ObjectChange<'_>> {
-        self.remaining_changes(image).take(self.change_count)
-    }
+/// All changes from this start on, in order.
+fn changes_from(
+    image: &Image,
+    start: Since,
+    kinds: ObjectKinds,
+) -> impl Iterator<Item = ObjectChange<'_>> {
+    let deleted_after = (!start.is_full_state).then_some(start.deleted_after);
+    let changes = image.changes_in_order(start.after_offset, kinds, deleted_after);
+    // The tombstone of a broker reports its end. A replaced incarnation is not a change here.
+    changes.filter(|change| !matches!(change.what, ChangedObject::Closed(..)))
 }
 
 /// The last offset of the first page of a full state that has its `limit` changes at `offset`, and the start of the read.
 ///
-/// The next request must not need a tombstone that is gone. So its cursor says when the read began. If a number cannot say
-/// that, or the caller set no limit, the page has all changes up to the oldest tombstones.
-fn end_of_first_page(image: &Image, offset: Offset, limit: usize) -> (Offset, Offset) {
-    let complete_since = stable_complete_since(image);
+/// The next request must not need a tombstone that is gone, nor seem older than the caller's rights. So its cursor says when
+/// the read began. If a number cannot say that, or the caller set no limit, the page has all changes up to the oldest
+/// tombstones, and up to the last change of the rights.
+fn end_of_first_page(
+    image: &Image,
+    rights: &ReaderRights,
+    offset: Offset,
+    limit: usize,
+) -> (Offset, Offset) {
+    let complete_since =
+        stable_complete_since(image).max(rights.last_change_after(image, -1).unwrap_or(-1));
     let read_start = cursor::read_start_for(image.end_offset());
     let has_number = complete_since < read_start && image.recent_recovery().is_none();
     if offset < complete_since && has_number && limit < CHANGES_MAX {
@@ -529,7 +583,7 @@ fn stream_page(
     image: Image,
     page: DeltaPage,
 ) -> Response {
-    let cursors = CursorWriter::new(&context.current_state());
+    let cursors = CursorWriter::new(&context.current_state()).with_rights_tag(page.rights.tag());
     let (position, end_offset) = (page.end_position(), image.end_offset());
     let (cursor, next) = (cursors.text(position, end_offset), cursors.number(position));
     let cache = scheduler.deltas_cache();
@@ -551,7 +605,7 @@ fn stream_page(
                 write_json(&change_to_json(&image, &change), chunk)
             });
         };
-        body.write(&prefix, page.into_changes(&image), write_change, &suffix).await;
+        body.write(&prefix, page.changes(&image), write_change, &suffix).await;
     });
     cursors.set_headers(&mut response, position, end_offset);
     scheduler.throttle_response_body(response)

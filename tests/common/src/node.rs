@@ -36,6 +36,8 @@ pub struct Node {
     pub process: Process,
     /// The lines of its startup banner.
     pub banner: Vec<String>,
+    /// The header `Authorization` of the HTTP requests of this value.
+    pub authorization: Option<String>,
 }
 
 impl Node {
@@ -69,12 +71,19 @@ impl Node {
         for line in BufReader::new(process.child.stdout.take().unwrap()).lines() {
             banner.push(line.unwrap());
             if banner.last().is_some_and(|line| BANNER_ENDS.iter().any(|end| line.contains(end))) {
-                return Self { process, banner };
+                return Self { process, banner, authorization: None };
             }
         }
         let stderr = process.child.stderr.take().map(|pipe| io::read_to_string(pipe).unwrap());
         process.child.wait().unwrap();
         panic!("the node did not start: {}", stderr.unwrap_or_else(|| process.read_log().unwrap()));
+    }
+
+    /// Sends the operator's token from now on. `directory` is that of [`Node::spawn`].
+    pub fn with_token(mut self, directory: &Path) -> Self {
+        let token = std::fs::read_to_string(directory.join("data/http-token")).unwrap();
+        self.authorization = Some(format!("Bearer {}", token.trim_end()));
+        self
     }
 
     /// The rest of the line of the banner that has this prefix.
@@ -193,7 +202,8 @@ impl Node {
     /// Sends an HTTP request; returns the response with its head.
     pub fn http_request(&self, method: &str, path: &str, body: &str) -> String {
         let address = self.banner_value("HTTP");
-        let headers = [("Host", "localhost"), ("Content-Type", "application/json")];
+        let mut headers = vec![("Host", "localhost"), ("Content-Type", "application/json")];
+        headers.extend(self.authorization.as_deref().map(|value| ("Authorization", value)));
         let request = format_request(address, method, path, &headers, body);
         let mut stream = TcpStream::connect(address).unwrap();
         stream.write_all(request.as_bytes()).unwrap();

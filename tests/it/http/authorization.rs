@@ -11,15 +11,17 @@ use tokio::time::Instant;
 use yakt::controller::BoxedFuture;
 use yakt::controller::leader_router::RemoteLeader;
 use yakt::http;
+use yakt::ids::NO_BROKER;
 use yakt::metrics::LoginFailure;
 use yakt::refusal;
 use yakt::rules::authorize::AclOperation;
 use yakt::security::ConnectionSecurity;
+use yakt::settings::Settings;
 use yakt::time_and_random::{Clock, SystemClock};
 
 use super::client::{self, Client, HttpResponse, send_raw_request};
 use super::metrics::consume_quota;
-use super::node::{Node, follower_context_with_settings, leader_context, start_server};
+use super::node::{NoLeader, Node, follower_context_with_settings, leader_context, start_server};
 use super::users_fixture::{
     AUTHORIZED, allow_operation, basic_auth, set_password, settings_from_lines,
 };
@@ -40,49 +42,98 @@ async fn node_with_authorizer() -> Node {
     Node::with_settings(|config| *config = settings_from_lines(AUTHORIZED)).await
 }
 
-/// All routes of the OpenAPI document: a user without permissions gets nothing, an anonymous client on loopback everything.
+async fn send_as_operator(node: &Node, method: &str, path: &str, body: &str) -> HttpResponse {
+    let header = format!("Bearer {}", node.http.operator_token());
+    send_raw_request(node.address(), method, path, &[("Authorization", &header)], body).await
+}
+
+/// `tidy::secured_routes` has the callers that are refused. `127.1` is not taken for loopback.
 #[tokio::test]
-async fn every_route_requires_its_acl() {
-    let node = node_with_authorizer().await;
-    let document = send_raw_request(node.address(), "GET", "/openapi.json", &[], "").await.json();
-    let mut public_paths = Vec::new();
-    for (path, operations) in document["paths"].as_object().expect("paths") {
-        for (method, operation) in operations.as_object().expect("methods") {
-            let body = &operation["requestBody"]["content"]["application/json"]["example"];
-            let body = if body.is_null() { String::new() } else { body.to_string() };
-            // An answer that is as it should be has no end there.
-            let query = if path == "/v1/watch" { "?after=x" } else { "" };
-            let url = path.replace("{name}", "Likes").replace("{id}", "0-0") + query;
-            let method = method.to_uppercase();
-            let response = send_as_user(&node, ("nobody", "n"), &method, &url, &body).await;
-            let required_acl = operation["description"].as_str();
-            match (path.as_str(), required_acl) {
-                (_, None) => public_paths.push(path.as_str()),
-                ("/v1/topics", _) if method == "GET" => {
-                    assert_eq!(response.json()["topics"], json!([]))
-                }
-                ("/v1/partitions", _) => assert_eq!(response.json()["partitions"], json!([])),
-                // As the request itself is answered: topic by topic.
-                ("/v1/plan", _) => {
-                    let result = &response.json()["answer"]["results"][0];
-                    assert_eq!(result["error"], "TOPIC_AUTHORIZATION_FAILED", "{response:?}");
-                }
-                _ => {
-                    assert_eq!(response.status, 403, "{method} {path}: {response:?}");
-                    let text = response.json()["error"].to_string();
-                    let fragments = ["User:nobody may not", "an ACL that allows", "super.users"];
-                    assert!(fragments.iter().all(|fragment| text.contains(fragment)), "{text}");
-                }
+async fn token_opens_every_route_on_every_listener() {
+    for listener in ["http://127.0.0.1:0", "http://127.1:0"] {
+        let lines = format!("{AUTHORIZED}yakt.http.listeners={listener}\n");
+        let node = Node::with_settings(|config| *config = settings_from_lines(&lines)).await;
+        let document =
+            send_raw_request(node.address(), "GET", "/openapi.json", &[], "").await.json();
+        let mut public_paths = Vec::new();
+        for (path, operations) in document["paths"].as_object().expect("paths") {
+            for (method, operation) in operations.as_object().expect("methods") {
+                let body = &operation["requestBody"]["content"]["application/json"]["example"];
+                let body = if body.is_null() { String::new() } else { body.to_string() };
+                // An answer that is as it should be has no end there.
+                let query = if path == "/v1/watch" { "?after=x" } else { "" };
+                let url = path.replace("{name}", "Likes").replace("{id}", "0-0") + query;
+                let response = send_as_operator(&node, &method.to_uppercase(), &url, &body).await;
+                assert!(![401, 403].contains(&response.status), "{method} {path}: {response:?}");
+                public_paths.extend(operation["description"].is_null().then_some(path.as_str()));
             }
-            let trusted_response =
-                send_raw_request(node.address(), &method, &url, &[], &body).await;
-            assert!(
-                ![401, 403].contains(&trusted_response.status),
-                "{method} {path}: {trusted_response:?}"
-            );
         }
+        assert_eq!(public_paths, ["/healthz", "/readyz", "/metrics", "/openapi.json"]);
     }
-    assert_eq!(public_paths, ["/healthz", "/readyz", "/metrics", "/openapi.json"]);
+}
+
+#[tokio::test]
+async fn token_is_a_password_for_browsers_but_opens_nothing_to_other_sites() {
+    let lines = format!("{AUTHORIZED}yakt.http.listeners=http://127.1:0\n");
+    let node = Node::with_settings(|config| *config = settings_from_lines(&lines)).await;
+    let token = node.http.operator_token();
+    for credentials in [("any", token), ("", token), (token, "")] {
+        assert_eq!(send_as_user(&node, credentials, "GET", "/v1/acls", "").await.status, 200);
+    }
+    // After a restart, a browser must ask again.
+    let other_node = node_with_authorizer().await;
+    for wrong_token in [other_node.http.operator_token(), &token[..token.len() - 1]] {
+        let response = send_as_user(&node, ("any", wrong_token), "GET", "/v1/acls", "").await;
+        assert!(
+            response.status == 401 && response.body.contains("after each start"),
+            "{response:?}"
+        );
+        assert_eq!(response.header("WWW-Authenticate"), Some("Basic realm=\"yakt\""));
+    }
+    let in_url = format!("/v1/acls?token={token}&access_token={token}");
+    assert_eq!(send_raw_request(node.address(), "GET", &in_url, &[], "").await.status, 401);
+    let login = basic_auth("any", token);
+    let other_site = [("Authorization", &*login), ("Origin", "http://page.example")];
+    let rebound = [("Authorization", &*login), ("Host", "page.example"), ("Accept-Language", "en")];
+    for headers in [&other_site[..], &rebound] {
+        let response = send_raw_request(node.address(), "POST", "/v1/snapshots", headers, "").await;
+        assert_eq!(response.status, 403, "{response:?}");
+    }
+}
+
+#[tokio::test]
+async fn logins_without_an_authorizer_admit_users_on_loopback() {
+    let lines = format!("{AUTHORIZED}authorizer.class.name=\n");
+    let node = Node::with_settings(|config| *config = settings_from_lines(&lines)).await;
+    for (credentials, path, status) in [
+        (("nobody", "n"), "/v1/acls", 200),
+        (("nobody", "wrong"), "/v1/acls", 401),
+        (("nobody", "n"), "/v1/snapshots/0-0", 403),
+        (("root", "r"), "/v1/snapshots/0-0", 404),
+    ] {
+        assert_eq!(
+            send_as_user(&node, credentials, "GET", path, "").await.status,
+            status,
+            "{path}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn observer_is_open_on_loopback_only_if_it_has_no_login() {
+    for (observer_logs_in, status) in [(false, 200), (true, 401)] {
+        let (context, _published) = follower_context_with_settings(Arc::new(NoLeader), |config| {
+            *config = Settings {
+                node_id: NO_BROKER,
+                authorizer_is_set: true,
+                observer_logs_in,
+                ..config.clone()
+            };
+        });
+        let observer = start_server(context).await;
+        let response = send_raw_request(observer.addresses()[0], "GET", "/v1/time", &[], "").await;
+        assert_eq!(response.status, status, "{response:?}");
+    }
 }
 
 #[tokio::test]
@@ -108,7 +159,7 @@ async fn moves_need_the_permissions_for_reassignments_and_for_throttles() {
 async fn whole_topic_needs_create_on_the_topic_or_the_cluster() {
     let node = node_with_authorizer().await;
     let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": 1}}).to_string();
-    send_raw_request(node.address(), "POST", "/register_broker", &[], &broker).await;
+    send_as_operator(&node, "POST", "/register_broker", &broker).await;
     let create = async |credentials, name: &str| {
         let body = json!({"name": name}).to_string();
         let response = send_as_user(&node, credentials, "POST", "/v1/topics", &body).await;
@@ -167,7 +218,7 @@ async fn acls_control_reads_and_writes() {
     assert_eq!(alice("GET", "/v1/quorum", json!({})).await.status, 403);
     allow_operation(&node, "alice", AclOperation::Describe, None).await;
     assert_eq!(alice("GET", "/v1/quorum", json!({})).await.status, 200);
-    assert_eq!(alice("GET", "/v1/deltas", json!({})).await.status, 403);
+    assert_eq!(alice("GET", "/v1/snapshots", json!({})).await.status, 403);
 }
 
 /// Users and clients that have a quota appear in `/metrics`, which is open to all.
@@ -181,8 +232,7 @@ async fn quota_metrics_require_describe_configs() {
     })
     .await;
     let broker = json!({"name": "RegisterBrokerRecord", "fields": {"brokerId": 1}}).to_string();
-    let register_response =
-        send_raw_request(node.address(), "POST", "/register_broker", &[], &broker).await;
+    let register_response = send_as_operator(&node, "POST", "/register_broker", &broker).await;
     assert_eq!(register_response.status, 200, "{register_response:?}");
     consume_quota(&node).await;
     let sees_quotas = async |credentials: Option<(&str, &str)>| {
@@ -193,8 +243,8 @@ async fn quota_metrics_require_describe_configs() {
         assert!(page.status == 200 && page.body.contains("yakt_authorizations_total"), "{page:?}");
         page.body.contains("kafka_server_controllermutation_tokens")
     };
-    assert!(sees_quotas(None).await && sees_quotas(Some(("root", "r"))).await);
-    assert!(sees_quotas(Some(("nobody", "wrong"))).await, "as without a name");
+    assert!(!sees_quotas(None).await && sees_quotas(Some(("root", "r"))).await);
+    assert!(!sees_quotas(Some(("root", "wrong"))).await, "as without a name");
     assert!(!sees_quotas(Some(("nobody", "n"))).await);
     allow_operation(&node, "nobody", AclOperation::DescribeConfigs, None).await;
     assert!(sees_quotas(Some(("nobody", "n"))).await);
@@ -328,16 +378,18 @@ async fn plain_http_rejects_passwords_outside_loopback() {
         refused_response.status == 403 && refused_response.body.contains("use https"),
         "{refused_response:?}"
     );
-    let anonymous_response = send_raw_request(node.address(), "GET", "/v1/quorum", &[], "").await;
-    assert!(
-        anonymous_response.status == 403 && anonymous_response.body.contains("User:ANONYMOUS"),
-        "{anonymous_response:?}"
-    );
-    assert_eq!(
-        anonymous_response.header("WWW-Authenticate"),
-        None,
-        "a browser would send a password"
-    );
+    // Only through a tunnel does a browser ask for a password, because it would send it unencrypted.
+    for (host, scheme) in
+        [("192.0.2.1:5012", "Bearer"), ("localhost:5012", "Basic"), ("[::1]:1", "Basic")]
+    {
+        let response =
+            send_raw_request(node.address(), "GET", "/v1/quorum", &[("Host", host)], "").await;
+        assert!(
+            response.status == 401 && response.body.contains("only at an https://"),
+            "{response:?}"
+        );
+        assert_eq!(response.header("WWW-Authenticate"), Some(&*format!("{scheme} realm=\"yakt\"")));
+    }
     assert_eq!(send_raw_request(node.address(), "GET", "/metrics", &[], "").await.status, 200);
 }
 
@@ -380,14 +432,16 @@ async fn forwarded_request_carries_the_caller() {
         let response = send_raw_request(address, "POST", "/create_topic", &headers, &body).await;
         assert_eq!(response.status, status, "an older leader would not ask: {response:?}");
     }
-    send_raw_request(address, "POST", "/create_topic", &[], &body).await;
+    assert_eq!(send_raw_request(address, "POST", "/create_topic", &[], &body).await.status, 401);
+    let token = format!("Bearer {}", follower.operator_token());
+    send_raw_request(address, "POST", "/create_topic", &[("Authorization", &token)], &body).await;
     let forwarded_request = |principal: &str| {
         json!({"cluster_id": "a cluster", "principal": principal, "host": "127.0.0.1",
             "change": {"CreateTopic": {"name": "Likes"}}})
     };
     let mut root_request = forwarded_request("User:root");
     root_request["is_judged"] = json!(true);
-    assert_eq!(*recorder.0.lock().unwrap(), [root_request, forwarded_request("User:ANONYMOUS")]);
+    assert_eq!(*recorder.0.lock().unwrap(), [root_request, forwarded_request("Token:operator")]);
 
     let (leader, _published) =
         leader_context(|config| *config = settings_from_lines(AUTHORIZED)).await;
@@ -399,15 +453,43 @@ async fn forwarded_request_carries_the_caller() {
     let mut unprivileged_request = forwarded_request("User:nobody");
     unprivileged_request["is_judged"] = json!(true);
     assert_eq!(decide(&unprivileged_request).await["Refused"]["code"], 29);
-    let legacy_result = decide(&forwarded_request("User:ANONYMOUS")).await;
-    assert!(legacy_result["Topic"]["topic_id"].is_string(), "{legacy_result}");
+    let operator_result = decide(&forwarded_request("Token:operator")).await;
+    assert!(operator_result["Topic"]["topic_id"].is_string(), "{operator_result}");
+}
+
+/// A follower of 0.7.0 says that its leader need not check a caller on loopback.
+#[tokio::test]
+async fn leader_applies_the_rule_to_anonymous_callers_of_older_followers() {
+    let authorizer = AUTHORIZED.lines().next().unwrap();
+    for (lines, is_served) in [
+        (String::new(), true),
+        (format!("{authorizer}\nsuper.users=User:ANONYMOUS"), true),
+        (authorizer.to_owned(), false),
+        (format!("{AUTHORIZED}authorizer.class.name="), false),
+    ] {
+        let (leader, _published) =
+            leader_context(|config| *config = settings_from_lines(&lines)).await;
+        let decide = async |change: Value| {
+            let body = json!({"cluster_id": "a cluster", "principal": "User:ANONYMOUS", "host": "127.0.0.1", "change": change});
+            let response = leader.leader.answer_follower(body.to_string().as_bytes()).await;
+            serde_json::from_slice::<Value>(&response.expect("an answer")).expect("JSON")["done"]
+                .clone()
+        };
+        let result = decide(json!({"CreateTopic": {"name": "Likes"}})).await;
+        assert_eq!(result["Refused"].is_null(), is_served, "{lines}: {result}");
+        assert_eq!(decide(json!("Ready")).await, "Nothing", "the follower's own request");
+    }
 }
 
 #[tokio::test]
-async fn loopback_allows_anonymous_and_super_users() {
-    let node = node_with_authorizer().await;
+async fn anonymous_caller_on_loopback_has_the_acls_of_its_principal() {
+    let lines = AUTHORIZED.lines().next().unwrap();
+    let node = Node::with_settings(|config| *config = settings_from_lines(lines)).await;
     let client = Client::connect(node.address()).await;
-    assert_eq!(client.get("/v1/deltas").await.status, 200);
+    assert_eq!(client.get("/v1/quorum").await.status, 401);
+    allow_operation(&node, "ANONYMOUS", AclOperation::Describe, None).await;
+    allow_operation(&node, "ANONYMOUS", AclOperation::Create, Some("own")).await;
     assert_eq!(client.get("/v1/quorum").await.status, 200);
-    assert_eq!(send_as_user(&node, ("root", "r"), "GET", "/v1/deltas", "").await.status, 200);
+    assert_eq!(client.create_topic("own").await.status, 200);
+    assert_eq!(client.create_topic("other").await.status, 401);
 }

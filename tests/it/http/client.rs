@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use serde_json::{Value, json};
 use testkit::http;
 pub(super) use testkit::http::{HttpResponse, TIMEOUT};
+use yakt::http::HttpServer;
 
 use super::schema;
 
@@ -12,13 +13,20 @@ use super::schema;
 pub(super) struct Client {
     address: SocketAddr,
     openapi_document: Value,
+    authorization: Option<String>,
 }
 
 impl Client {
     pub(super) async fn connect(address: SocketAddr) -> Self {
         let openapi_document =
             send_raw_request(address, "GET", "/openapi.json", &[], "").await.json();
-        Self { address, openapi_document }
+        Self { address, openapi_document, authorization: None }
+    }
+
+    /// A client with the operator's token.
+    pub(super) async fn as_operator(server: &HttpServer) -> Self {
+        let authorization = Some(format!("Bearer {}", server.operator_token()));
+        Self { authorization, ..Self::connect(server.addresses()[0]).await }
     }
 
     pub(super) async fn get(&self, path: &str) -> HttpResponse {
@@ -64,7 +72,9 @@ impl Client {
         path: &str,
         body: &str,
     ) -> HttpResponse {
-        let response = send_raw_request(self.address, method, path, &[], body).await;
+        let headers: Vec<_> =
+            self.authorization.iter().map(|it| ("Authorization", &**it)).collect();
+        let response = send_raw_request(self.address, method, path, &headers, body).await;
         schema::check_response(
             &self.openapi_document,
             method,

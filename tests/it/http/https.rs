@@ -18,7 +18,7 @@ use super::node::{Node, leader_context};
 use super::users_fixture::{AUTHORIZED, allow_operation, set_password, settings_from_lines};
 
 /// A folder with an authority (`ca.pem`), this node (`node.pem`, and `next.pem` until 2041) and a client called `carol`.
-fn create_certificates() -> TempDir {
+pub(crate) fn create_certificates() -> TempDir {
     let folder = tempfile::tempdir().expect("a folder");
     let params = |name: &str, addresses: &[&str]| {
         let addresses: Vec<String> =
@@ -108,7 +108,7 @@ async fn acls_authorize_https_requests() {
     assert_eq!(status, 200, "without yakt.http.writes: {output}");
     // A name that is given counts before the certificate.
     let cert_and_password = ["-E", "carol.pem", "-u", "alice:a"];
-    let (status, output) = run_curl(&node, &folder, "/v1/deltas", &cert_and_password).await;
+    let (status, output) = run_curl(&node, &folder, "/v1/snapshots", &cert_and_password).await;
     assert!(status == 403 && output.contains("User:alice"), "{output}");
 }
 
@@ -205,7 +205,10 @@ async fn disabled_writes_apply_to_all_listeners() {
         assert_eq!(run_curl(&node, &folder, "/v1/snapshots/0-0", &carol[..2]).await.0, 403);
         assert_eq!(run_curl(&node, &folder, "/v1/quorum", &carol[..2]).await.0, 200);
         let plain_client = Client::connect(node.address()).await;
-        assert_eq!(plain_client.create_topic("Shares").await.status, 403, "nor does loopback");
+        let status = if authorizer.is_empty() { 403 } else { 401 };
+        assert_eq!(plain_client.create_topic("Shares").await.status, status, "nor does loopback");
+        let token = ["--oauth2-bearer", node.http.operator_token(), "-d", TOPIC];
+        assert_eq!(run_curl(&node, &folder, "/create_topic", &token).await.0, 403);
     }
 }
 

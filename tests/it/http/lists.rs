@@ -208,7 +208,7 @@ async fn configs_show_value_default_and_source() {
 #[tokio::test]
 async fn acls_that_apply_are_found_by_topic_and_principal() {
     let node = Node::with_settings(|config| *config = settings_from_lines(AUTHORIZED)).await;
-    let client = Client::connect(node.address()).await;
+    let client = Client::as_operator(&node.http).await;
     let prefixed_pattern_type = 4;
     for (name, principal, permission, pattern) in [
         ("payments.", "User:media", ALLOW, prefixed_pattern_type),

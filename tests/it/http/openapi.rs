@@ -41,7 +41,7 @@ fn variant_names<'a>(document: &'a Value, union: &str, value: &Value) -> Vec<&'a
 #[tokio::test]
 async fn each_change_and_record_fits_one_variant() {
     let node = Node::with_settings(|config| *config = settings_from_lines(AUTHORIZED)).await;
-    let client = Client::connect(node.address()).await;
+    let client = Client::as_operator(&node.http).await;
     let document = client.get("/openapi.json").await.json();
     for (path, name) in [
         ("/register_broker", "RegisterBrokerRecord"),

@@ -57,7 +57,7 @@ async fn every_route_with_row_numbers_gives_the_advice() {
 #[tokio::test]
 async fn pages_at_the_first_offset_have_each_row_once() {
     let node = Node::with_settings(|config| *config = settings_from_lines(AUTHORIZED)).await;
-    let client = Client::connect(node.address()).await;
+    let client = Client::as_operator(&node.http).await;
     let rules = "all.partitions=2..\nall.mode=warn";
     assert_eq!(client.send_and_validate("PUT", "/v1/policy", rules).await.status, 200);
     for number in 2..7 {

@@ -10,7 +10,7 @@ use super::node::Node;
 use crate::requests::{self, ALLOW, CLUSTER, TOPIC};
 
 /// This configuration enables the authorizer and SASL/PLAIN. The users are `root` (a super user) and `nobody`.
-pub(super) const AUTHORIZED: &str = "\
+pub(crate) const AUTHORIZED: &str = "\
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
     super.users=User:root\n\
     listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\n\
@@ -32,7 +32,7 @@ pub(super) fn settings_from_lines(lines: &str) -> Settings {
 }
 
 /// A header's value.
-pub(super) fn basic_auth(user: &str, password: &str) -> String {
+pub(crate) fn basic_auth(user: &str, password: &str) -> String {
     format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
 }
 

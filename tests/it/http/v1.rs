@@ -402,7 +402,7 @@ async fn diverged_broker_makes_quorum_unready() {
 #[tokio::test]
 async fn lists_support_search_paging_and_csv() {
     let node = Node::with_settings(|config| *config = settings_from_lines(AUTHORIZED)).await;
-    let client = Client::connect(node.address()).await;
+    let client = Client::as_operator(&node.http).await;
     for name in ["b", "=a"] {
         set_password(&node, name, "p").await;
         allow_operation(&node, name, AclOperation::Describe, None).await;
@@ -421,8 +421,10 @@ async fn lists_support_search_paging_and_csv() {
         assert_eq!(client.get(bad_path).await.status, 400, "{bad_path}");
     }
 
+    let token = format!("Bearer {}", node.http.operator_token());
     let get = async |path: &str, headers: &[(&str, &str)]| {
-        send_raw_request(node.address(), "GET", path, headers, "").await
+        let headers = [headers, &[("Authorization", &token)]].concat();
+        send_raw_request(node.address(), "GET", path, &headers, "").await
     };
     let csv = get("/v1/acls?format=csv&limit=1", &[]).await;
     assert!(csv.header("content-type").is_some_and(|value| value.starts_with("text/csv")));

@@ -13,7 +13,7 @@ from cost import templates as t
 from cost.clusters import BROKERS, Cluster
 from cost.meter import Cost, Load
 from cost.subjects import Form
-from harness.node import YAKT
+from harness.node import YAKT, operator_login
 
 # The elements of a grown list: objects that exist as far as there are any, objects that do not, and always the same.
 FILLINGS = {"distinct": 0, "missing": t.FIRST_MISSING_INDEX, "repeated": None}
@@ -115,6 +115,9 @@ class Http(Protocol):
         body = request.get("body", [])
         body = (json.dumps(body, separators=(",", ":")) if isinstance(body, dict) else "".join(body)).encode()
         head = f"{self.method} {path}?{query} HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\n"
+        # A request is also encoded for its size alone, while no node runs.
+        login = operator_login(cluster.data) if cluster.node.is_started() else {}
+        head += "".join(f"{name}: {value}\r\n" for name, value in login.items())
         return f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body
 
     def outcome(self, cost: Cost) -> object:

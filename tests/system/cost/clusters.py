@@ -24,7 +24,7 @@ from cost.kafka_codec import encode_request, first_error, frame, in_envelope, re
 from cost.kafka_requests import build_template, request_schema
 from harness import ports
 from harness.frames import Connection
-from harness.node import YAKT, Node, format_storage, random_cluster_id, write_properties
+from harness.node import YAKT, Node, format_storage, open_http, operator_login, random_cluster_id, write_properties
 from harness.progress import until
 
 # For each unit of the scale. The topic with the index 0 has `Facts.wide_partitions` and half of the ACLs. Each other
@@ -131,7 +131,7 @@ class Cluster:
         return values["leader_epoch"], values["high_watermark"]
 
     def http_json(self, path: str, body: object = None, method: str | None = None) -> Any:
-        with self.node.open(path, body, method) as response:
+        with open_http(self.node.http, path, body, method, self.node.http_seconds, headers=operator_login(self.data)) as response:
             return json.load(response)
 
     def post_until_accepted(self, path: str) -> None:

@@ -67,11 +67,22 @@ class Node(Process):
         return True
 
 
+def operator_login(directory: str | Path) -> dict[str, str]:
+    """The header with the token of the node or the observer that runs in this directory. Raises OSError if none does."""
+    return {"Authorization": "Bearer " + Path(directory, "http-token").read_text().strip()}
+
+
 def open_http(
-    address: str, path: str, body: object = None, method: str | None = None, seconds: float = HTTP_SECONDS
+    address: str,
+    path: str,
+    body: object = None,
+    method: str | None = None,
+    seconds: float = HTTP_SECONDS,
+    *,
+    headers: Mapping[str, str] | None = None,
 ) -> HTTPResponse:
     """Sends bytes as they are, and any other body as JSON. Raises HTTPError for an error status, else OSError."""
-    request = urllib.request.Request(f"http://{address}{path}", method=method)
+    request = urllib.request.Request(f"http://{address}{path}", headers=dict(headers or {}), method=method)
     if isinstance(body, bytes):
         request.data = body
     elif body is not None:

@@ -1,10 +1,12 @@
 """A stock cluster whose controllers require authentication."""
 
+import json
 import os
 import subprocess
 
 from harness import ports
 from harness.certificates import Authority
+from harness.node import open_http, operator_login
 from harness.progress import say
 from harness.stock import StockCluster
 
@@ -18,7 +20,7 @@ RULES = "RULE:^CN=([^,]+),.*$/$1/,DEFAULT"
 
 
 class SecuredCluster(StockCluster):
-    """Nobody reads its controllers without a login, so that this one asks them over HTTP how they are."""
+    """Nobody reads its controllers without a login, so that this one asks them over HTTP, with the operator's token."""
 
     def __init__(self, name: str, controllers: int, brokers: int) -> None:
         super().__init__(name, controllers, brokers)
@@ -30,7 +32,8 @@ class SecuredCluster(StockCluster):
     def leader(self) -> int | None:
         for id in self.running(self.controllers):
             try:
-                leader = self.http_json(id, "/v1/quorum", seconds=5)["leader"]
+                with open_http(self.http[id], "/v1/quorum", seconds=5, headers=operator_login(self.disk(id))) as response:
+                    leader = json.load(response)["leader"]
             except OSError:
                 continue
             if leader is not None:

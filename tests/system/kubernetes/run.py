@@ -132,6 +132,8 @@ def secured(release: Release) -> None:
     release.scheme = "https"
     release.curl += " --cacert ca.crt"
     assert "error: 401" in release.run(f"{release.curl} https://{release.host(0)}:5012/v1/quorum", status=22)
+    token = release.run("kubectl exec kafka-controllers-yakt-0 -- yakt token -c /mnt/shared/config/server.properties").strip()
+    release.run(f"{release.curl} -u operator:{token} https://{release.host(0)}:5012/v1/quorum")
     release.curl += f" -u admin:{PASSWORD}"
 
     release.run("kubectl create configmap kafka --from-literal clusterId=4L6g3nShT-eMCtK--X86sw")

@@ -11,7 +11,7 @@ from typing import Any
 from harness import clients
 from harness.certificates import Authority
 from harness.cluster import free_address
-from harness.node import YAKT, open_http
+from harness.node import YAKT, open_http, operator_login
 from harness.process import Process
 from harness.progress import note, until
 from harness.secured_cluster import AUTHORIZER, PLAIN, SCRAM
@@ -105,7 +105,7 @@ class ObservedCluster(StockCluster):
         self.observer.start()
 
     def get(self, path: str) -> Any:
-        with open_http(self.observer_http, path) as response:
+        with open_http(self.observer_http, path, headers=operator_login(self.disk("observer"))) as response:
             return json.load(response)
 
     def problems(self) -> list[str]:

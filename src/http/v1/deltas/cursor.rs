@@ -2,7 +2,8 @@
 //! this log.
 //!
 //! An offset alone does not show that, because a recovery uses offsets again. So the *exact* cursor is a text that also names
-//! the state that the response was made from, by its end offset and epoch. No epoch occurs in two logs.
+//! the state that the response was made from, by its end offset and epoch. No epoch occurs in two logs. For a reader
+//! that does not see everything, a fifth number names its rights.
 //!
 //! Clients of earlier releases send a number back. It is the offset, with two exceptions:
 //!
@@ -18,6 +19,7 @@ use imbl::Vector;
 
 use crate::feed::PublishedState;
 use crate::feed::metadata_log::EpochStart;
+use crate::http::auth::reader_rights::ReaderRights;
 use crate::http::response::OFFSET;
 use crate::ids::{Epoch, Millis, Offset};
 
@@ -57,6 +59,7 @@ pub(super) fn read_start_for(end_offset: Offset) -> Offset {
 pub(in crate::http) struct ClientCursor {
     pub(in crate::http) position: DeltaPosition,
     source: CursorSource,
+    rights_tag: Option<i64>,
 }
 
 /// What a cursor says about the log that it comes from.
@@ -76,10 +79,12 @@ impl ClientCursor {
             return Some(Self::from_number(number));
         }
         let numbers: Option<Vec<i64>> = text.split('-').map(|part| part.parse().ok()).collect();
-        let [offset, read_start, end_offset, epoch]: [i64; 4] = numbers?.try_into().ok()?;
+        let mut numbers = numbers?;
+        let rights_tag = (numbers.len() > 4).then(|| numbers.remove(4));
+        let [offset, read_start, end_offset, epoch]: [i64; 4] = numbers.try_into().ok()?;
         let source = CursorSource::State(end_offset, Epoch::try_from(epoch).ok()?);
         let position = DeltaPosition { offset, read_start };
-        (offset.max(read_start) <= end_offset).then_some(Self { position, source })
+        (offset.max(read_start) <= end_offset).then_some(Self { position, source, rights_tag })
     }
 
     /// Reads a number. A negative one that no response has given means the start.
@@ -103,11 +108,16 @@ impl ClientCursor {
                 }
             }
         };
-        Self { position, source }
+        Self { position, source, rights_tag: None }
     }
 
     pub(in crate::http) fn is_exact(self) -> bool {
         matches!(self.source, CursorSource::State(..))
+    }
+
+    /// Whether it may have been issued under these rights. Only an exact cursor can deny that.
+    pub(in crate::http) fn fits_rights(self, rights: &ReaderRights) -> bool {
+        !self.is_exact() || self.rights_tag == rights.tag()
     }
 
     /// Whether it is an offset and nothing else.
@@ -156,12 +166,18 @@ pub(in crate::http) struct CursorWriter {
     epoch_starts: Vector<EpochStart>,
     /// The tag of a recent recovery.
     recovery_tag: Option<i64>,
+    rights_tag: Option<i64>,
 }
 
 impl CursorWriter {
     pub(in crate::http) fn new(state: &PublishedState) -> Self {
         let recovery_tag = state.image.recent_recovery().map(|stamp| recovery_tag(stamp.time));
-        Self { epoch_starts: state.log.epochs().clone(), recovery_tag }
+        Self { epoch_starts: state.log.epochs().clone(), recovery_tag, rights_tag: None }
+    }
+
+    /// A writer for a reader whose rights have this tag.
+    pub(in crate::http) fn with_rights_tag(self, rights_tag: Option<i64>) -> Self {
+        Self { rights_tag, ..self }
     }
 
     /// The cursor for clients that send a number back.
@@ -177,7 +193,18 @@ impl CursorWriter {
     /// The exact cursor of a response that was made from the state with this end offset.
     pub(in crate::http) fn text(&self, position: DeltaPosition, end_offset: Offset) -> String {
         let start = self.epoch_starts.iter().rfind(|start| start.offset < end_offset);
-        exact_cursor(position, end_offset, start.map_or(0, |start| start.epoch))
+        self.text_in_epoch(position, end_offset, start.map_or(0, |start| start.epoch))
+    }
+
+    /// Works like `text`, but for a state with this last epoch.
+    pub(in crate::http) fn text_in_epoch(
+        &self,
+        position: DeltaPosition,
+        end_offset: Offset,
+        epoch: Epoch,
+    ) -> String {
+        let rights = self.rights_tag.map(|tag| format!("-{tag}")).unwrap_or_default();
+        format!("{}-{}-{end_offset}-{epoch}{rights}", position.offset, position.read_start)
     }
 
     /// Puts both cursors into the headers of a response with changes.
@@ -190,15 +217,6 @@ impl CursorWriter {
         response.headers_mut().insert(OFFSET, self.number(position).into());
         set_cursor_header(response, &self.text(position, end_offset));
     }
-}
-
-/// The exact cursor of a response that was made from the state with this end offset and last epoch.
-pub(in crate::http) fn exact_cursor(
-    position: DeltaPosition,
-    end_offset: Offset,
-    epoch: Epoch,
-) -> String {
-    format!("{}-{}-{end_offset}-{epoch}", position.offset, position.read_start)
 }
 
 /// Puts an exact cursor into the headers of a response.

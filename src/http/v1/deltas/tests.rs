@@ -26,7 +26,8 @@ fn full_page_is_followed_by_incremental_pages() {
     let mut cursor = DeltaCursor::Offset(0);
     let mut pages = Vec::new();
     while pages.len() < 5 {
-        let page = DeltaPage::new(&image, cursor, ObjectKinds::TOPIC, 1).expect("a span");
+        let page = DeltaPage::new(&image, ReaderRights::default(), cursor, ObjectKinds::TOPIC, 1)
+            .expect("a span");
         pages.push((page.start.is_full_state, page.change_count));
         if page.end_stamp.offset == image.end_offset() {
             break;
@@ -48,7 +49,14 @@ fn deletion_between_pages_keeps_paging_incremental() {
     }
     let mut fixture = fixture.with_topic("b", &[&[1]]).with_topic("c", &[&[1]]);
     let page = |image: &Image, position| {
-        DeltaPage::new(image, DeltaCursor::Page(position), ObjectKinds::TOPIC, 1).expect("a span")
+        DeltaPage::new(
+            image,
+            ReaderRights::default(),
+            DeltaCursor::Page(position),
+            ObjectKinds::TOPIC,
+            1,
+        )
+        .expect("a span")
     };
     let first_page = page(&fixture.image, DeltaPosition::default());
     fixture.write_records([RemoveTopicRecord { topic_id: topic_id("late") }]);
@@ -75,6 +83,7 @@ async fn future_record_timestamp_does_not_force_full_response() {
         let response = changed_records_by_key(
             &scheduler,
             fixture.image.clone(),
+            ReaderRights::default(),
             now,
             DeltaCursor::Time(time + 60_000),
             ObjectKinds::BROKER,
@@ -92,9 +101,15 @@ async fn future_record_timestamp_does_not_force_full_response() {
 fn topic_delta_is_unchanged_by_new_partitions() {
     let mut fixture = TestCluster::new().with_brokers(1).with_topic("a", &[&[1]]);
     let deltas = |image: &Image| {
-        let page =
-            DeltaPage::new(image, DeltaCursor::Offset(0), ObjectKinds::TOPIC, 1).expect("a span");
-        let changes = page.into_changes(image);
+        let page = DeltaPage::new(
+            image,
+            ReaderRights::default(),
+            DeltaCursor::Offset(0),
+            ObjectKinds::TOPIC,
+            1,
+        )
+        .expect("a span");
+        let changes = page.changes(image).flatten();
         changes.map(|change| serde_json::json!(change_to_json(image, &change))).collect::<Vec<_>>()
     };
     let deltas_before = deltas(&fixture.image);
@@ -110,13 +125,19 @@ fn delta_page_iterates_changes_lazily() {
     let assignments: Vec<&[i32]> = vec![&[1]; 2_000];
     let image = TestCluster::new().with_brokers(1).with_topic("a", &assignments).image;
     let page = |limit| {
-        DeltaPage::new(&image, DeltaCursor::Offset(0), ObjectKinds::PARTITION, limit)
-            .expect("a span")
+        DeltaPage::new(
+            &image,
+            ReaderRights::default(),
+            DeltaCursor::Offset(0),
+            ObjectKinds::PARTITION,
+            limit,
+        )
+        .expect("a span")
     };
-    assert_eq!(page(1).into_changes(&image).count(), 1);
+    assert_eq!(page(1).changes(&image).flatten().count(), 1);
     let whole_page = page(CHANGES_MAX);
     assert_eq!(whole_page.change_count, 2_000);
-    assert!(measure_visits(|| whole_page.into_changes(&image).take(10).for_each(drop)) < 50);
+    assert!(measure_visits(|| whole_page.changes(&image).flatten().take(10).for_each(drop)) < 50);
 }
 
 #[tokio::test]
@@ -130,6 +151,7 @@ async fn stale_time_cursor_gets_full_response_only_after_relevant_change() {
         let response = changed_records_by_key(
             &scheduler,
             image,
+            ReaderRights::default(),
             fixture.now,
             cursor,
             ObjectKinds::BROKER,
@@ -148,19 +170,27 @@ async fn stale_time_cursor_gets_full_response_only_after_relevant_change() {
 #[tokio::test]
 async fn counting_changes_does_not_block_commits() {
     let (publisher, state_receiver) = watch::channel(Arc::default());
-    let compute_page = |image: Image| {
+    let compute_page = |state: Arc<PublishedState>, cursor| {
+        let image = state.image.clone();
         let (publisher, (done_sender, is_done)) = (publisher.clone(), mpsc::channel());
         thread::spawn(move || {
             publisher.send_replace(Arc::default());
             done_sender.send(())
         });
         is_done.recv_timeout(Duration::from_secs(10)).expect("the next state is published");
-        let page = DeltaPage::new(&image, DeltaCursor::Offset(0), ObjectKinds::ALL, 1);
+        let page = DeltaPage::new(&image, ReaderRights::default(), cursor, ObjectKinds::ALL, 1);
         std::future::ready(page.map(|page| (image, page)))
     };
     let (scheduler, wait) = (PollScheduler::default(), Duration::from_secs(WAIT_SECONDS_MAX));
-    let result =
-        wait_for_changes(&scheduler, &state_receiver, None, ObjectKinds::ALL, wait, compute_page);
+    let result = wait_for_changes(
+        &scheduler,
+        &state_receiver,
+        None,
+        ObjectKinds::ALL,
+        wait,
+        DeltaCursor::Offset(0),
+        compute_page,
+    );
     assert!(result.await.is_ok());
 }
 
@@ -172,8 +202,15 @@ async fn keyed_records_stream_in_chunks_without_duplicates() {
     fixture.write_records([RemoveTopicRecord { topic_id: topic_id("a") }]);
     let image = fixture.with_topic("a", &[&[1]]).image;
     let scheduler = PollScheduler::default();
-    let response =
-        changed_records_by_key(&scheduler, image, 0, cursor, ObjectKinds::BROKER, |_| true);
+    let response = changed_records_by_key(
+        &scheduler,
+        image,
+        ReaderRights::default(),
+        0,
+        cursor,
+        ObjectKinds::BROKER,
+        |_| true,
+    );
     let response = response.await.expect("an answer");
     let chunks = response.into_body().into_data_stream();
     let chunks: Vec<_> = chunks.map(|chunk| chunk.expect("a piece")).collect().await;

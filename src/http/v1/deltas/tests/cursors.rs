@@ -60,7 +60,8 @@ fn cursors_of_a_lost_log_are_recognized() {
 
 #[test]
 fn malformed_cursors_are_rejected_and_other_negative_numbers_mean_the_start() {
-    for text in ["", "x", "1-2-3", "1-0-3-4-5", "9-0-3-4", "1-9-3-4", "1-0-3-9999999999", "1--3-4"]
+    for text in
+        ["", "x", "1-2-3", "1-0-3-4-5-6", "9-0-3-4", "1-9-3-4", "1-0-3-9999999999", "1--3-4"]
     {
         assert_eq!(ClientCursor::parse(text), None, "{text}");
     }
@@ -84,19 +85,20 @@ fn limit_bounds_the_pages_that_are_older_than_all_tombstones() {
     let writer = CursorWriter::new(&published_state(&fixture.image, &[(1, 0)]));
     let page_after = |image: &Image, number| {
         let cursor = DeltaCursor::Page(ClientCursor::from_number(number).position);
-        DeltaPage::new(image, cursor, ObjectKinds::PARTITION, 100).expect("a page")
+        DeltaPage::new(image, ReaderRights::default(), cursor, ObjectKinds::PARTITION, 100)
+            .expect("a page")
     };
     let first_page = page_after(&fixture.image, 0);
     let first_number = writer.number(first_page.end_position());
     let second_page = page_after(&fixture.image, first_number);
     let third_page = page_after(&fixture.image, writer.number(second_page.end_position()));
-    let summary = |page: DeltaPage| {
-        let changes = page.into_changes(&fixture.image);
+    let summary = |page: &DeltaPage| {
+        let changes = page.changes(&fixture.image).flatten();
         let existing = changes.filter(|change| matches!(change.what, ChangedObject::Partition(_)));
         (page.start.is_full_state, existing.count())
     };
     assert_eq!(
-        [first_page, second_page, third_page].map(summary),
+        [&first_page, &second_page, &third_page].map(summary),
         [(true, 100), (false, 100), (false, 50)]
     );
     assert_eq!(writer.number(third_page.end_position()), third_page.end_stamp.offset);
@@ -109,7 +111,15 @@ fn limit_bounds_the_pages_that_are_older_than_all_tombstones() {
 async fn producer_keys(image: &Image, offset: Offset) -> (bool, Vec<String>) {
     let (scheduler, cursor) = (PollScheduler::default(), DeltaCursor::Offset(offset));
     let kinds = ObjectKinds::PRODUCER_IDS;
-    let response = changed_records_by_key(&scheduler, image.clone(), 0, cursor, kinds, |_| true);
+    let response = changed_records_by_key(
+        &scheduler,
+        image.clone(),
+        ReaderRights::default(),
+        0,
+        cursor,
+        kinds,
+        |_| true,
+    );
     let response = response.await.expect("a response");
     let is_full = response.headers()["YAKt-Full"] == "true";
     let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.expect("a body");
