@@ -33,7 +33,7 @@ def run_command(marker: str) -> str:
     commands = re.findall(r"(?m)^ +\$ ((?:.*\\\n)*.*)", CHANGELOG.read_text())
     command = next(it for it in commands if marker in it).replace("b1:9092", cluster.at_brokers)
     environment = os.environ | {"PATH": f"{cluster.folder}:{os.environ['PATH']}"}
-    done = subprocess.run(["sh", "-ec", command], cwd=cluster.folder, env=environment, capture_output=True, text=True)
+    done = subprocess.run(["sh", "-ec", command], cwd=cluster.folder, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout
 

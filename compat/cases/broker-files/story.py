@@ -15,7 +15,7 @@ MANUAL = Path(os.environ["COMPAT"]).parent / "docs/secure-cluster.md"
 
 
 def yakt(*arguments: object) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([os.environ["YAKT"], *map(str, arguments)], capture_output=True, text=True, timeout=TIMEOUT_SECONDS)
+    return subprocess.run([os.environ["YAKT"], *map(str, arguments)], capture_output=True, text=True, timeout=TIMEOUT_SECONDS, check=False)
 
 
 def show_stop(cluster: StockCluster, *options: str) -> str:
@@ -42,7 +42,7 @@ def show_values(cluster: StockCluster) -> None:
 def ask_controller(cluster: StockCluster) -> None:
     """kcat stays with the controller."""
     for arguments in (["-L", "-t", "odrers"], ["-G", "billing", "orders"]):
-        subprocess.run(["timeout", "-s", "KILL", "4", "kcat", "-b", cluster.at_controllers, *arguments], capture_output=True)
+        subprocess.run(["timeout", "-s", "KILL", "4", "kcat", "-b", cluster.at_controllers, *arguments], capture_output=True, check=False)
 
 
 with StockCluster("files", controllers=1, brokers=3) as cluster:

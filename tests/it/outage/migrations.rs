@@ -67,6 +67,25 @@ async fn wait_until_migrated(process: &Process) -> String {
     wait_for_output(process, &["is migrated to Apache Kafka", "offers it to the others"]).await
 }
 
+/// Waits until each voter has a record beyond the present high watermark, so that it also knows that watermark.
+async fn wait_until_voters_have_the_log(outage: &mut Outage<'_>) {
+    let leader = outage.cluster.wait_for_leader().await.unwrap();
+    let address = &outage.cluster.nodes[leader].address;
+    let replication = async {
+        let mut first_watermark = None;
+        loop {
+            if let Ok(state) = testkit::cluster::quorum_state(address).await {
+                let watermark = *first_watermark.get_or_insert(state.high_watermark);
+                if state.current_voters.iter().all(|voter| voter.log_end_offset > watermark + 1) {
+                    return;
+                }
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, replication).await.expect("the voters catch up");
+}
+
 fn printed_code(output: &str) -> String {
     let (_, rest) = output.rsplit_once("--confirm ").unwrap_or_else(|| panic!("{output}"));
     rest.split_whitespace().next().unwrap().to_owned()
@@ -155,7 +174,8 @@ async fn all_voters_give_up_if_one_lacks_the_code() {
         assert!(!outage.cluster.nodes[voter].data_dir().join("migration").exists());
         outage.cluster.start_node(voter).unwrap();
     }
-    outage.cluster.wait_for_leader().await.unwrap();
+    // A voter that has only a part of the marks would need another code.
+    wait_until_voters_have_the_log(&mut outage).await;
 
     for process in &[0, 1, 2].map(|voter| start_migration(&mut outage, voter, &code)) {
         wait_until_migrated(process).await;
