@@ -178,9 +178,14 @@ impl NodeBuilder {
         settings.log_dirs = vec![self.directory.clone()];
         settings.metadata_log_dir = self.directory;
         stopped_node::check_log_is_owned(&settings)?;
+        // A directory with other contents, such as `/tmp`, is not this node's to close.
+        let is_new =
+            !fs::read_dir(&settings.metadata_log_dir).is_ok_and(|mut it| it.next().is_some());
         let directory = node::open_directory(&mut settings, self.cluster_id.as_deref(), None)?;
-        // The log has secrets, and the umask belongs to the program. Only the owner of a directory can change its mode.
-        fs::set_permissions(&settings.metadata_log_dir, Permissions::from_mode(0o700)).ok();
+        if is_new {
+            // The log has secrets, and the umask belongs to the program. Only the owner of a directory can change its mode.
+            fs::set_permissions(&settings.metadata_log_dir, Permissions::from_mode(0o700)).ok();
+        }
         let cluster_id = settings.cluster_id.clone();
         Ok((RunningNode::start(settings, directory).await?, cluster_id))
     }

@@ -47,8 +47,12 @@ pub(super) fn read_tls_keys(settings: &Settings) -> Result<Option<TlsKeys>, Stri
              log in with a password"
         ));
     }
+    let takes_certificates = match client_auth.as_str() {
+        "" => !settings.requires_sasl(),
+        value => value != "none",
+    };
     keys.client_auth = match keys.trust_store {
-        Some(_) if client_auth != "none" => ClientAuth::Requested,
+        Some(_) if takes_certificates => ClientAuth::Requested,
         _ => ClientAuth::None,
     };
     Ok(Some(keys))
@@ -148,6 +152,30 @@ mod tests {
         assert_eq!(stores(&both_stores_config), (https_key.to_owned(), requested_auth));
         let no_auth_config = format!("{https_key}=h\nlistener.name.https.ssl.client.auth=none");
         assert_eq!(stores(&no_auth_config), (https_key.to_owned(), ClientAuth::None));
+    }
+
+    #[test]
+    fn certificate_is_no_login_if_the_kafka_listeners_require_sasl() {
+        let client_auth = |listeners: &str, extra_line: &str| {
+            let names = if listeners.contains(',') { "S,M" } else { "S" };
+            let text = format!(
+                "yakt.http.listeners=https://:1\nlisteners={listeners}\ncontroller.listener.names={names}\n\
+                 listener.security.protocol.map=S:SASL_SSL,M:SSL\nssl.keystore.location=k\nssl.truststore.location=t\n\
+                 listener.name.m.ssl.client.auth=required\nsasl.enabled.mechanisms=PLAIN\n\
+                 sasl.mechanism.controller.protocol=PLAIN\nlistener.name.s.plain.sasl.jaas.config=\
+                 org.apache.kafka.common.security.plain.PlainLoginModule required username=a password=a user_a=a;\n{extra_line}"
+            );
+            let settings = parse_settings(&text).expect("valid");
+            settings.yakt_http_tls.expect("there is https").client_auth
+        };
+        for (listeners, extra_line, expected) in [
+            ("S://:2", "", ClientAuth::None),
+            ("S://:2", "listener.name.s.ssl.client.auth=required", ClientAuth::None),
+            ("S://:2", "listener.name.https.ssl.client.auth=requested", ClientAuth::Requested),
+            ("S://:2,M://:3", "", ClientAuth::Requested),
+        ] {
+            assert_eq!(client_auth(listeners, extra_line), expected, "{listeners} {extra_line}");
+        }
     }
 
     #[test]

@@ -8,11 +8,21 @@ impl Settings {
     /// Whether a client at this address must log in at every Kafka listener. One on loopback does not count for a client
     /// on another machine, unless all are. An observer has no listeners: it requires a login if it uses one.
     pub(crate) fn requires_login(&self, client_host: &str) -> bool {
-        let is_reachable =
-            |listener: &&Endpoint| !listener.is_loopback() || is_loopback(client_host);
-        let has_reachable = self.listeners.iter().any(|listener| is_reachable(&listener));
-        let mut listeners = self.listeners.iter().filter(|it| !has_reachable || is_reachable(it));
+        let mut listeners = self.reachable_listeners(is_loopback(client_host));
         self.observer_logs_in || listeners.all(|listener| self.has_required_login(listener))
+    }
+
+    /// Whether a client on another machine needs SASL at every Kafka listener, so that a certificate alone is no login.
+    pub(super) fn requires_sasl(&self) -> bool {
+        let has_sasl = |listener: &Endpoint| {
+            self.listener_security.get(&listener.name).is_some_and(|keys| keys.sasl.is_some())
+        };
+        self.reachable_listeners(false).all(has_sasl)
+    }
+
+    fn reachable_listeners(&self, is_local_client: bool) -> impl Iterator<Item = &Endpoint> {
+        let counts_all = is_local_client || self.listeners.iter().all(Endpoint::is_loopback);
+        self.listeners.iter().filter(move |listener| counts_all || !listener.is_loopback())
     }
 
     fn has_required_login(&self, listener: &Endpoint) -> bool {

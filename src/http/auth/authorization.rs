@@ -337,7 +337,9 @@ fn ask_for_login(
     asks_for_password: bool,
 ) -> Response {
     let users = match connection_info.listener.is_tls {
-        true => "Log in with a client certificate, or with a user name and a password.",
+        true => {
+            "Log in with a user name and a password, or with a client certificate if this listener asks for one."
+        }
         false if connection_info.protects_passwords() => "Log in with a user name and a password.",
         false => "Users can log in only at an https:// listener.",
     };

@@ -51,9 +51,10 @@ pub(crate) fn create_certificates() -> TempDir {
     folder
 }
 
-/// A node that also listens by https, not on what counts as loopback.
+/// A node that also listens by https, not on what counts as loopback, and takes certificates there.
 async fn start_https_node(folder: &TempDir, lines: &str) -> Node {
-    Node::with_settings(|config| *config = https_settings(folder, lines)).await
+    let lines = format!("listener.name.https.ssl.client.auth=requested\n{lines}");
+    Node::with_settings(|config| *config = https_settings(folder, &lines)).await
 }
 
 fn https_settings(folder: &TempDir, lines: &str) -> Settings {
@@ -81,6 +82,16 @@ const TOPIC: &str = r#"{"name": "TopicRecord", "fields": {"name": "Likes"}}"#;
 
 #[tokio::test]
 #[ignore = "it needs curl"]
+async fn certificate_alone_is_no_login_beside_sasl_listeners() {
+    let folder = create_certificates();
+    let node = Node::with_settings(|config| *config = https_settings(&folder, AUTHORIZED)).await;
+    allow_operation(&node, "CN=carol", AclOperation::Describe, None).await;
+    let (status, output) = run_curl(&node, &folder, "/v1/quorum", &["-E", "carol.pem"]).await;
+    assert_eq!(status, 401, "{output}");
+}
+
+#[tokio::test]
+#[ignore = "it needs curl"]
 async fn acls_authorize_https_requests() {
     let folder = create_certificates();
     let node = start_https_node(&folder, AUTHORIZED).await;
@@ -93,7 +104,7 @@ async fn acls_authorize_https_requests() {
     // A browser asks for a password at this answer.
     let (status, output) = run_curl(&node, &folder, "/v1/quorum", &[]).await;
     assert!(status == 401 && output.to_lowercase().contains("www-authenticate: basic"), "{output}");
-    assert!(output.contains("Log in with a client certificate"), "{output}");
+    assert!(output.contains("or with a client certificate"), "{output}");
     // Curl sends the password only when it is asked for.
     let root = ["--anyauth", "-u", "root:r"];
     let (first_status, output) = run_curl(&node, &folder, "/v1/quorum", &root).await;
