@@ -43,7 +43,6 @@ mod list_groups;
 mod list_partition_reassignments;
 mod list_transactions;
 mod metadata;
-mod newer_versions;
 mod removed_versions;
 mod broker_only;
 pub mod yakt_only;
@@ -69,7 +68,6 @@ pub use removed_versions::RemovedVersion;
 pub use supported_apis::{
     ApiAccess, ApiFlag, ApiHandler, SupportedApi, TABLE, check_request, find,
 };
-pub use unregister_controller::UnregisterControllerRequest;
 
 use std::any::Any;
 use std::borrow::Cow;
@@ -82,7 +80,7 @@ use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Encodable, Message, Request, StrBytes};
 
 use self::internal_topics::InternalTopic;
-use crate::ids::{ApiKey, BrokerEpoch, BrokerId};
+use crate::ids::{BrokerEpoch, BrokerId};
 use crate::refusal::{self, Refusal};
 use crate::rules::{Decision, DecisionContext, RECORDS_PER_DECISION_MAX, ReadContext};
 
@@ -266,10 +264,10 @@ pub trait AnyResponse: Any + Send {
 
 impl<T: Message + Encodable + Any + Send> AnyResponse for T {
     fn append_to(&self, out: &mut BytesMut, version: i16) -> anyhow::Result<()> {
-        Encodable::encode(self, out, codec_version::<T>(version))
+        Encodable::encode(self, out, version)
     }
     fn encoded_bytes(&self, version: i16) -> Option<usize> {
-        self.compute_size(codec_version::<T>(version)).ok()
+        self.compute_size(version).ok()
     }
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
         self
@@ -345,16 +343,10 @@ pub fn erase<R: WriteRequest>(request: R) -> Box<dyn AnyWriteRequest> {
     Box::new(TypedRequest(request))
 }
 
-/// Decodes a request body; extra bytes are ignored, as in Kafka. Check the body against its schema first: the
-/// decoder trusts every length.
-pub fn decode<R: Request>(body: Bytes, version: i16) -> anyhow::Result<R> {
-    let mut body = newer_versions::downgrade_body(R::KEY, version, body)?;
-    R::decode(&mut body, codec_version::<R>(version))
-}
-
-/// The version that kafka-protocol uses for this one.
-fn codec_version<M: Message>(version: i16) -> i16 {
-    newer_versions::codec_version(version, M::VERSIONS.max)
+/// Decodes a request body; extra bytes are ignored, as in Kafka. Check the body against its schema
+/// first, which bounds the memory that it takes.
+pub fn decode<R: Request>(mut body: Bytes, version: i16) -> anyhow::Result<R> {
+    R::decode(&mut body, version)
 }
 
 /// The message of an error for the response; null if there is none, and if Kafka has none because the error

@@ -3,7 +3,6 @@
 //! They have Kafka's widths (`int32` node ids and leader epochs, `int64` offsets and broker epochs), so
 //! requests and records need no conversion.
 
-mod api_key;
 pub(crate) mod close_reason;
 pub mod header;
 pub mod varint;
@@ -13,7 +12,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-pub use api_key::ApiKey;
+pub use kafka_protocol::messages::ApiKey;
 
 /// The id of a broker or a controller. Both share one range of ids, so a broker cannot have a voter's id. The
 /// type is kafka-protocol's, so requests and records need no conversion.

@@ -15,9 +15,6 @@ const TEXT_BYTES_MAX: usize = 500;
 /// Bytes of the end that a shortened message keeps: the reason often follows what the client sent.
 const TEXT_END_BYTES: usize = 150;
 
-/// CONTROLLER_ID_NOT_REGISTERED, which kafka-protocol does not know by name yet.
-pub const CONTROLLER_ID_NOT_REGISTERED: ResponseError = ResponseError::Unknown(136);
-
 /// An expected error: the client gets the code and the message in the API's own error fields.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text}")]
@@ -48,7 +45,7 @@ impl Refusal {
             UnknownTopicOrPartition
             | UnknownTopicId
             | BrokerIdNotRegistered
-            | CONTROLLER_ID_NOT_REGISTERED
+            | ControllerIdNotRegistered
             | SnapshotNotFound
             | ResourceNotFound => 404,
             ClusterAuthorizationFailed

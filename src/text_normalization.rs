@@ -98,30 +98,6 @@ pub fn is_same(a: &str, b: &str) -> bool {
     trim(a) == trim(b)
 }
 
-/// `topicId` for `topic_id`: Kafka's field names are in snake case in this code.
-pub fn camel_case(name: &str) -> String {
-    let mut parts = name.split('_');
-    let mut out = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let (first_char, remaining_text) = part.split_at(part.len().min(1));
-        out += &first_char.to_ascii_uppercase();
-        out += remaining_text;
-    }
-    out
-}
-
-/// `TOPIC_RECORD` for `TopicRecord`: how Kafka's tools write the names of its classes.
-pub fn capitals(name: &str) -> String {
-    let mut out = String::new();
-    for c in name.chars() {
-        if c.is_ascii_uppercase() && !out.is_empty() {
-            out.push('_');
-        }
-        out.push(c.to_ascii_uppercase());
-    }
-    out
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -7,8 +7,8 @@ use std::cell::RefCell;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Instant, UNIX_EPOCH};
 
-use rand::rngs::{OsRng, SmallRng};
-use rand::{Rng, SeedableRng, TryRngCore};
+use rand::rngs::{SmallRng, SysRng};
+use rand::{RngExt, SeedableRng, TryRng};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use time::formatting::Formattable;
@@ -101,7 +101,7 @@ impl Clock for ManualClock {
 /// Cryptographically secure random bytes from the operating system, for secrets and nonces.
 pub fn secure_random_bytes() -> [u8; 32] {
     let mut bytes = [0; 32];
-    OsRng.try_fill_bytes(&mut bytes).expect("the operating system has random bytes");
+    SysRng.try_fill_bytes(&mut bytes).expect("the operating system has random bytes");
     bytes
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use rand::rngs::SmallRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use testkit::client::Client;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;

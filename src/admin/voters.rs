@@ -6,15 +6,15 @@ use kafka_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use kafka_protocol::protocol::StrBytes;
 
 use super::send_to_leader::with_leader_first;
-use crate::api::UnregisterControllerRequest;
 use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
 use crate::client::quorum_description::{HostAndPort, QuorumDescription, find_leader};
 use crate::controller::mailbox::read_only_controller::write_refusal;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::{BrokerId, Uuid, Voter};
 use crate::quorum;
-use crate::refusal::{self, CONTROLLER_ID_NOT_REGISTERED, Refusal};
+use crate::refusal::{self, Refusal};
 use crate::settings::Settings;
+use kafka_protocol::messages::UnregisterControllerRequest;
 
 /// A change of the controllers of a quorum.
 pub(crate) enum ControllerChange {
@@ -147,7 +147,7 @@ pub(crate) async fn attempt_change(
             (response.error_code, response.error_message)
         }
         ControllerChange::Unregister(id) => {
-            let request = UnregisterControllerRequest { controller_id: *id };
+            let request = UnregisterControllerRequest::default().with_controller_id(id.0);
             let response = leader.send(0, &request).await?;
             (response.error_code, response.error_message)
         }
@@ -158,7 +158,8 @@ pub(crate) async fn attempt_change(
 fn outcome_of_response(code: i16, message: Option<StrBytes>) -> ChangeOutcome {
     use ResponseError::{NotController, NotLeaderOrFollower, RequestTimedOut, VoterNotFound};
     let error = ResponseError::try_from_code(code);
-    let Some(error) = error.filter(|error| *error != CONTROLLER_ID_NOT_REGISTERED) else {
+    let Some(error) = error.filter(|error| *error != ResponseError::ControllerIdNotRegistered)
+    else {
         return ChangeOutcome::Done;
     };
     let message = message.filter(|text| !text.is_empty());

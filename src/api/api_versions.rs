@@ -27,6 +27,12 @@ impl ReadRequest for ApiVersionsRequest {
         if view.version >= SOFTWARE_SINCE && !software.iter().all(|text| is_software_name(text)) {
             return error_response(ResponseError::InvalidRequest);
         }
+        // A client names both the cluster and the node that it expects, or neither (KIP-1242,
+        // `ApiVersionsRequest.isValid`, 4.4.0). Only a broker compares them with its own. Clients
+        // often reach YAKt through a host name that stands for all its nodes.
+        if self.cluster_id.is_some() != (self.node_id != -1) {
+            return error_response(ResponseError::InvalidRequest);
+        }
         let supported_features = FEATURES
             .iter()
             .filter(|feature| feature.min > 0 || view.version >= ZERO_LEVELS_SINCE)
@@ -182,5 +188,18 @@ mod tests {
         let expected =
             ApiVersion::default().with_api_key(18).with_min_version(0).with_max_version(5);
         assert_eq!(response.api_keys, [expected]);
+    }
+
+    #[test]
+    fn version_5_needs_both_ids_or_neither() {
+        let error_code = |ids: &[u8]| {
+            let body = [b"\x02k\x024", ids, &[0]].concat();
+            let request: ApiVersionsRequest = crate::api::decode(body.into(), 5).unwrap();
+            respond_with_empty_image(&request, 5).error_code
+        };
+        assert_eq!(error_code(b"\0\xff\xff\xff\xff"), 0);
+        assert_eq!(error_code(b"\x03id\0\0\0\x07"), 0);
+        assert_eq!(error_code(b"\x03id\xff\xff\xff\xff"), 42);
+        assert_eq!(error_code(b"\0\0\0\0\x07"), 42);
     }
 }

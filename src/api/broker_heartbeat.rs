@@ -10,27 +10,20 @@
 //! | unfenced | to stop while it leads nothing | stopped |
 //! | shutting down | anything, leads nothing, and all have read that | stopped |
 //!
-//! Version 2 added the cordoned directories as tagged field 1, which kafka-protocol does not know yet. So its
-//! requests are decoded as version 1, and the field is among the unknown ones
-//! (`BrokerHeartbeatManager.calculateNextBrokerState`, 4.3.1).
+//! The table follows `BrokerHeartbeatManager.calculateNextBrokerState`, 4.3.1.
 
 use std::collections::BTreeSet;
 
-use bytes::{Buf, Bytes};
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
 use crate::api::WriteRequest;
 use crate::features::gate;
-use crate::ids::header::take_varint;
 use crate::ids::{BrokerEpoch, BrokerId, Uuid};
 use crate::image::BrokerRegistration;
 use crate::records::BrokerRegistrationChangeRecord;
 use crate::refusal::{self, Refusal};
 use crate::rules::leader_eligibility::metadata_version;
 use crate::rules::{BrokerChangePlan, Decision, DecisionContext, SoftStateChange, broker_changes};
-
-/// The first version with cordoned directories, and the number of that tagged field.
-const CORDONED: (i16, i32) = (2, 1);
 
 impl WriteRequest for BrokerHeartbeatRequest {
     fn decide(
@@ -44,7 +37,6 @@ impl WriteRequest for BrokerHeartbeatRequest {
         if ctx.soft_state.is_busy(broker.id) {
             return Err(refusal::broker_is_busy(broker.id));
         }
-        let cordoned_dirs = cordoned_log_dirs(self, ctx.version)?;
         let current_state = BrokerControlState::from_registration(ctx, broker);
         let mut new_state = next_state(self, ctx, broker, current_state);
         let offline_dirs_plan =
@@ -89,6 +81,7 @@ impl WriteRequest for BrokerHeartbeatRequest {
             decision = broker_changes::add_plan(decision, ctx, plan);
         }
         if decision.plan.is_none() && metadata_version(ctx.image) >= gate::CORDONED_DIRECTORIES {
+            let cordoned_dirs = self.cordoned_log_dirs.clone();
             decision.records.extend(cordon_record(broker, cordoned_dirs).map(Into::into));
         }
         Ok(decision)
@@ -185,31 +178,6 @@ fn cordon_record(
     }
     let cordoned_log_dirs = Some(cordoned_dirs);
     Some(BrokerRegistrationChangeRecord { cordoned_log_dirs, ..broker_changes::change_of(broker) })
-}
-
-/// Decodes the field that kafka-protocol does not know: a compact nullable array of UUIDs; null if it is
-/// absent.
-fn cordoned_log_dirs(
-    request: &BrokerHeartbeatRequest,
-    version: i16,
-) -> Result<Option<Vec<Uuid>>, Refusal> {
-    let (min_version, tag) = CORDONED;
-    let Some(field) = request.unknown_tagged_fields.get(&tag).filter(|_| version >= min_version)
-    else {
-        return Ok(None);
-    };
-    let malformed_error =
-        || refusal::invalid_request("The cordoned directories are not a list of ids.");
-    let mut field: Bytes = field.clone();
-    // The encoded length is one higher; zero means null.
-    let Some(length) = take_varint(&mut field).ok_or_else(malformed_error)?.checked_sub(1) else {
-        return Ok(None);
-    };
-    if field.len() as u64 != u64::from(length) * 16 {
-        return Err(malformed_error());
-    }
-    let ids = std::iter::from_fn(|| field.has_remaining().then(|| field.get_u128()));
-    Ok(Some(ids.map(Uuid::from_u128).collect()))
 }
 
 #[cfg(test)]

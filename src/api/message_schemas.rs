@@ -1,7 +1,7 @@
 //! The schema of every request body, and a check of bodies before they are decoded.
 //!
-//! kafka-protocol's decoder reserves memory for any number of elements that an array claims, so five bytes
-//! can end the process. The check reads a body by its schema first: it allocates nothing, compares every
+//! A decoded request can take hundreds of times the memory of its body, so one frame could end the process.
+//! The check reads a body by its schema first: it allocates nothing, compares every
 //! claimed length with the remaining bytes, and computes the memory that the decoded request may take. Only
 //! bodies that pass are decoded.
 //!

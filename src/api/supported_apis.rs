@@ -13,7 +13,7 @@ use kafka_protocol::protocol::Request;
 
 use super::{
     AnyReadRequest, AnyResponse, AnyWriteRequest, ReadRequest, RefusableRequest, TypedRequest,
-    UnregisterControllerRequest, WriteRequest, decode, erase, message_schemas,
+    WriteRequest, decode, erase, message_schemas,
 };
 use crate::ids::ApiKey;
 use crate::metrics::CloseReason;

@@ -195,10 +195,9 @@ impl TestCluster {
             Ok(decision) => self.apply_decision(decision),
             Err(refusal) => request.refuse(&refusal),
         };
-        let codec_version = version.min(R::Response::VERSIONS.max);
         let mut bytes = bytes::BytesMut::new();
-        response.encode(&mut bytes, codec_version).expect("the answer can be said in this version");
-        R::Response::decode(&mut bytes.freeze(), codec_version).expect("and read by a client")
+        response.encode(&mut bytes, version).expect("the answer can be said in this version");
+        R::Response::decode(&mut bytes.freeze(), version).expect("and read by a client")
     }
 }
 

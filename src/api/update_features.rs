@@ -510,7 +510,8 @@ mod tests {
     #[test]
     fn voter_blocks_upgrades_after_it_was_unregistered() {
         let mut fixture = cluster_with_voters(33, &[(3001, 33), (3002, 33)]);
-        let request = crate::api::UnregisterControllerRequest { controller_id: BrokerId(3002) };
+        let request = kafka_protocol::messages::UnregisterControllerRequest::default()
+            .with_controller_id(3002);
         assert_eq!(fixture.send_request(&request, 0).error_code, 0);
         let error = "Invalid update version 33 for feature metadata.version. controller 3002 has not \
                      registered, and may not support this feature";

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use clap::Args;
+use heck::{ToLowerCamelCase, ToShoutySnakeCase};
 use serde_json::{Map, Value, json};
 
 use super::cluster_args::ConnectionArgs;
@@ -18,7 +19,6 @@ use crate::records::control::ControlRecord;
 use crate::records::current::MetadataRecord;
 use crate::rules::config_keys::is_secret;
 use crate::settings::Settings;
-use crate::text_normalization::{camel_case, capitals};
 
 #[derive(Debug, Args)]
 pub(super) struct DumpArgs {
@@ -138,7 +138,7 @@ fn record_json(record: &MetadataRecord, version: i16) -> Map<String, Value> {
     {
         data.insert("value".to_owned(), Value::Null);
     }
-    typed_record_json(capitals(record.name()), version, data.into())
+    typed_record_json(record.name().to_shouty_snake_case(), version, data.into())
 }
 
 fn typed_record_json(name: String, version: i16, data: Value) -> Map<String, Value> {
@@ -173,7 +173,10 @@ fn control_record_json(record: &ControlRecord) -> Map<String, Value> {
 }
 
 fn fields_json(values: Vec<(&'static str, FieldValue)>) -> Map<String, Value> {
-    values.into_iter().map(|(name, value)| (camel_case(name), value_json(value))).collect()
+    values
+        .into_iter()
+        .map(|(name, value)| (name.to_lower_camel_case(), value_json(value)))
+        .collect()
 }
 
 fn value_json(value: FieldValue) -> Value {

@@ -28,7 +28,8 @@ use crate::{format, node, text_normalization};
 /// The default log filter: YAKt's own messages, and warnings of the libraries. openraft warns at every
 /// heartbeat that a peer misses; `quorum/peers/peer_client.rs` logs that once. openraft also logs an
 /// error for each request during its shutdown, although the caller gets an error response.
-const LOG_FILTER: &str = "warn,yakt=info,kafka.authorizer.logger=info,openraft=error,openraft::raft=off,openraft::core::heartbeat=off";
+/// lsm-tree warns on hosts with many cores that its cache may not hold filter blocks, and the store has none.
+const LOG_FILTER: &str = "warn,lsm_tree::tree=error,yakt=info,kafka.authorizer.logger=info,openraft=error,openraft::raft=off,openraft::core::heartbeat=off";
 
 /// The variable of Apache's container image for options of `kafka-storage format`.
 const FORMAT_OPTIONS: &str = "STORAGE_FORMAT_ARGS";

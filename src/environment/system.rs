@@ -7,7 +7,7 @@ use std::{io, thread};
 
 use futures::FutureExt;
 use rand::SeedableRng;
-use rand::rngs::SmallRng;
+use rand::rngs::{SmallRng, SysRng};
 use rustix::fs::StatVfs;
 use rustix::net::sockopt;
 pub(crate) use tokio::net::{TcpListener, TcpSocket, TcpStream};
@@ -111,7 +111,7 @@ pub(crate) fn monotonic_time() -> Instant {
 }
 
 pub(crate) fn random_generator() -> SmallRng {
-    SmallRng::from_os_rng()
+    SmallRng::try_from_rng(&mut SysRng).expect("the operating system has random bytes")
 }
 
 /// The size and the free space of the file system with this directory.

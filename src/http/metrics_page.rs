@@ -28,6 +28,7 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::IntoResponse;
+use heck::ToLowerCamelCase;
 
 use super::HttpContext;
 use super::auth::authorization::HttpCaller;
@@ -271,8 +272,9 @@ fn add_loader_and_snapshot_metrics(
         page.add_gauge("server", kind, name, single_series(value));
     }
     let levels = image.features().iter();
-    let levels = levels
-        .map(|(name, level, _)| (label_pair("featureName", &camel_case(name)), f64::from(level)));
+    let levels = levels.map(|(name, level, _)| {
+        (label_pair("featureName", &name.to_lower_camel_case()), f64::from(level))
+    });
     page.add_gauge("server", "MetadataLoader", "FinalizedLevel", levels);
     let supported_levels = |level: fn(&crate::features::Feature) -> i16| {
         let row = move |feature| {
@@ -314,16 +316,6 @@ fn snapshot_size_and_age(context: &HttpContext, published_state: &PublishedState
     let age =
         unix_time.map_or(0, |finish_time| context.clock.now() - finish_time.as_millis() as i64);
     (snapshot.bytes() as f64, age.max(0) as f64)
-}
-
-/// `metadata.version` as `metadataVersion`.
-fn camel_case(name: &str) -> String {
-    let mut parts = name.split('.');
-    let first_word = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first_word, |joined_name, part| {
-        let (head, tail) = part.split_at_checked(1).unwrap_or((part, ""));
-        joined_name + &head.to_ascii_uppercase() + tail
-    })
 }
 
 /// `metadata.version` as `metadata-version`.
@@ -606,8 +598,6 @@ mod tests {
 
     #[test]
     fn feature_names_use_kafka_spelling() {
-        assert_eq!(camel_case("metadata.version"), "metadataVersion");
-        assert_eq!(camel_case("eligible.leader.replicas.version"), "eligibleLeaderReplicasVersion");
         assert_eq!(dashed_name(&FEATURES[0]), "metadata-version");
     }
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage, RaftSnapshotBuilder};
 use openraft::type_config::TypeConfigExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::applied_state::AppliedState;
 use super::encoding::log_format_version;

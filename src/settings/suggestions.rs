@@ -8,34 +8,20 @@ pub fn closest_name<'a>(input: &str, names: impl IntoIterator<Item = &'a str>) -
     let input = normalize_name(input);
     names.into_iter().find(|name| {
         let name = normalize_name(name);
-        differ_by_one_typo(&input, &name)
-            || [&b"ms"[..], b"bytes"]
-                .iter()
-                .any(|unit| name.strip_suffix(*unit) == Some(&input[..]))
+        // One letter is added, missing or different, or two are swapped.
+        let has_one_typo =
+            input.len().abs_diff(name.len()) <= 1 && strsim::osa_distance(&input, &name) <= 1;
+        has_one_typo || ["ms", "bytes"].iter().any(|unit| name.strip_suffix(unit) == Some(&input))
     })
 }
 
 /// The letters of a name, equal for `KAFKA_NODE_ID`, `Node-Id` and `node.id`.
-fn normalize_name(name: &str) -> Vec<u8> {
-    let bytes: Vec<u8> = name.bytes().filter(u8::is_ascii_alphanumeric).collect();
-    let bytes = bytes.to_ascii_lowercase();
-    let unprefixed_name = bytes.strip_prefix(b"kafkacfg").or_else(|| bytes.strip_prefix(b"kafka"));
-    unprefixed_name.map_or_else(|| bytes.clone(), <[u8]>::to_vec)
-}
-
-/// Whether one letter is added, missing or different, or two are swapped.
-fn differ_by_one_typo(left_name: &[u8], right_name: &[u8]) -> bool {
-    let prefix_len = left_name.iter().zip(right_name).take_while(|(a, b)| a == b).count();
-    let (left_suffix, right_suffix) = (&left_name[prefix_len..], &right_name[prefix_len..]);
-    let suffix_len =
-        left_suffix.iter().rev().zip(right_suffix.iter().rev()).take_while(|(a, b)| a == b).count();
-    match (
-        &left_suffix[..left_suffix.len() - suffix_len],
-        &right_suffix[..right_suffix.len() - suffix_len],
-    ) {
-        ([a, c], [b, d]) => a == d && b == c,
-        (left_middle, right_middle) => left_middle.len() <= 1 && right_middle.len() <= 1,
-    }
+fn normalize_name(name: &str) -> String {
+    let letters: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
+    let letters = letters.to_ascii_lowercase();
+    let unprefixed_name =
+        letters.strip_prefix("kafkacfg").or_else(|| letters.strip_prefix("kafka"));
+    unprefixed_name.unwrap_or(&letters).to_owned()
 }
 
 /// Prefixes of keys that contain a name chosen by the user.

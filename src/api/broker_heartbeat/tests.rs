@@ -1,5 +1,8 @@
 //! Heartbeats as (state, request) -> the flags of the response and the written records.
 
+use bytes::BytesMut;
+use kafka_protocol::protocol::Encodable;
+
 use super::*;
 use crate::ids::{Offset, directory};
 use crate::records::RegisterBrokerRecord;
@@ -163,32 +166,28 @@ fn failed_directory_is_removed_before_unfencing() {
 }
 
 #[test]
-fn cordoned_directories_are_read_from_the_unknown_field() {
+fn cordoned_directories_are_read_from_the_bytes_of_a_broker() {
     let list = |ids: &[i32]| {
         let mut field = vec![ids.len() as u8 + 1];
         ids.iter().for_each(|id| field.extend(directory_id(*id).as_bytes()));
-        Bytes::from(field)
+        field
     };
-    let cordon = |field: Bytes| {
+    // The bytes pass the decoder, because its release decides where the field ends up.
+    let cordon = |field: Vec<u8>| {
         move |request: &mut BrokerHeartbeatRequest| {
-            request.unknown_tagged_fields.insert(1, field);
+            let mut body = BytesMut::new();
+            request.encode(&mut body, 2).unwrap();
+            let without_tags = &body[..body.len() - 1];
+            let body = [without_tags, &[1, 1, field.len() as u8], &field].concat();
+            *request = crate::api::decode(body.into(), 2).unwrap();
         }
     };
     let mut fixture = cluster_fixture();
     assert_heartbeat(&mut fixture, 1, UNCHANGED, "C", &[]);
-    assert_heartbeat(&mut fixture, 1, cordon(Bytes::from_static(&[0])), "C", &[]);
+    assert_heartbeat(&mut fixture, 1, cordon(vec![0]), "C", &[]);
     assert_heartbeat(&mut fixture, 1, cordon(list(&[])), "C", &["broker 1 cordoned=[]"]);
     assert_heartbeat(&mut fixture, 1, cordon(list(&[])), "C", &[]);
     assert_heartbeat(&mut fixture, 1, cordon(list(&[1])), "C", &["broker 1 cordoned=[101]"]);
-    // Version 1 does not have this field, so its content is ignored.
-    let mut request = heartbeat_request(&fixture, 1);
-    request.unknown_tagged_fields.insert(1, list(&[]));
-    assert_eq!(fixture.send_request(&request, 1).error_code, 0);
-    assert_eq!(fixture.take_records(), [""; 0]);
-    for malformed_field in [&[][..], &[2, 0], &[0xff; 6], &[1, 0]] {
-        request.unknown_tagged_fields.insert(1, Bytes::copy_from_slice(malformed_field));
-        assert_eq!(fixture.send_request(&request, 2).error_code, 42, "{malformed_field:?}");
-    }
 }
 
 #[test]

@@ -3,14 +3,13 @@
 
 use std::ops::RangeInclusive;
 
-use crate::api::UnregisterControllerRequest;
 use crate::ids::ApiKey;
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable, Message, Request, VersionRange};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::wire::memory_budget::BIG_BYTES_MAX;
@@ -404,12 +403,13 @@ fn memory_estimate_admits_large_but_not_huge_requests() {
 }
 
 #[test]
-fn heartbeat_v2_decodes_as_v1() {
-    // Version 2 with cordoned_log_dirs = [] (tag 1), which version 1 decodes as an unknown tagged field.
-    let body = [&[0; 22][..], &[1, 1, 1, 1]].concat();
-    assert!(check_body(ApiKey::BrokerHeartbeat, 2, &body).is_ok());
-    let mut bytes = Bytes::from(body);
-    let decoded_request = BrokerHeartbeatRequest::decode(&mut bytes, 1).unwrap();
-    assert!(bytes.is_empty());
-    assert_eq!(decoded_request.unknown_tagged_fields.get(&1), Some(&Bytes::from_static(&[1])));
+fn add_raft_voter_1_is_decoded_with_either_acknowledgement() {
+    // No cluster id, a timeout, the voter 3001 with its directory id, and no listeners.
+    let fields = [&[0, 0, 0, 0, 9, 0, 0, 0x0b, 0xb9][..], &[7; 16], &[1]].concat();
+    for ack_when_committed in [false, true] {
+        let body = [&fields[..], &[ack_when_committed.into(), 0]].concat();
+        assert!(check_body(ApiKey::AddRaftVoter, 1, &body).is_ok());
+        let request: AddRaftVoterRequest = crate::api::decode(body.into(), 1).unwrap();
+        assert_eq!((request.voter_id, request.ack_when_committed), (3001, ack_when_committed));
+    }
 }

@@ -146,7 +146,7 @@ fn assert_required_acls<R: Request>(
     R::Response: std::fmt::Debug,
 {
     let newest_version = *find(R::KEY).expect("the API is in the table").versions.end();
-    assert_acls_at_version(newest_version.min(R::VERSIONS.max), code, permissions, request);
+    assert_acls_at_version(newest_version, code, permissions, request);
 }
 
 fn protocol_string<T: From<StrBytes>>(text: &'static str) -> T {

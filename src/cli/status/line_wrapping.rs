@@ -2,6 +2,9 @@
 
 use std::io::{self, IsTerminal};
 
+use textwrap::core::Word;
+use textwrap::{Options, WordSeparator, WordSplitter};
+
 const WIDTH_DEFAULT: usize = 80;
 /// The text of a line begins in this column, after its label.
 const LABEL_WIDTH: usize = 12;
@@ -22,16 +25,13 @@ pub(super) fn wrap_lines(text: &str, width: usize) -> String {
 fn wrap_line(line: &str, width: usize) -> String {
     let is_step = line.get(..NUMBER_WIDTH).is_some_and(|start| start.ends_with(". "));
     let indent = if is_step { NUMBER_WIDTH } else { LABEL_WIDTH };
-    let (mut wrapped, mut column) = (String::new(), 0);
-    for word in split_words(line) {
-        if column > indent && column + word.trim_end().chars().count() > width {
-            wrapped = format!("{}\n{:indent$}", wrapped.trim_end(), "");
-            column = indent;
-        }
-        wrapped += word;
-        column += word.chars().count();
-    }
-    wrapped
+    let indentation = " ".repeat(indent);
+    let options = Options::new(width)
+        .subsequent_indent(&indentation)
+        .break_words(false)
+        .word_splitter(WordSplitter::NoHyphenation)
+        .word_separator(WordSeparator::Custom(|line| Box::new(split_words(line).map(Word::from))));
+    textwrap::fill(line, options)
 }
 
 /// Each word with the blank after it. A command in backquotes counts as one word, because a shell

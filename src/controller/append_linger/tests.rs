@@ -2,7 +2,7 @@
 
 use kafka_protocol::messages::{BrokerHeartbeatRequest, CreateAclsRequest, CreateTopicsRequest};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::api::erase;

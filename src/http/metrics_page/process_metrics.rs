@@ -8,8 +8,6 @@ use rustix::process::{Resource, getrlimit};
 
 use super::text_format::{MetricsPage, single_series};
 
-/// Linux reports these times in hundredths of a second on every processor.
-const TICKS_PER_S: f64 = 100.0;
 /// Maximum number of entries of the data directory to count: the store has some dozens of files.
 const ENTRIES_MAX: usize = 10_000;
 
@@ -35,15 +33,29 @@ pub(super) fn add_process_metrics(page: &mut MetricsPage, data: &Path) {
         Some(disk_usage(data)),
     );
 
-    let stat = Stat::read();
-    let start = stat.as_ref().and_then(|stat| Some(boot_time_s()? + stat.start_time_s));
-    gauge("process_start_time_seconds", "Start of the process, in seconds since 1970", start);
-    gauge("process_resident_memory_bytes", "Resident memory", resident_bytes());
-    let open_fds = std::fs::read_dir("/proc/self/fd").ok().map(|open_fds| open_fds.count() as f64);
-    gauge("process_open_fds", "Open file descriptors", open_fds);
     let limit = getrlimit(Resource::Nofile).current.map_or(f64::INFINITY, |limit| limit as f64);
     gauge("process_max_fds", "Maximum number of open file descriptors", Some(limit));
-    let cpu_time = stat.into_iter().flat_map(|stat| single_series(stat.cpu_time_s));
+    #[cfg(target_os = "linux")]
+    add_procfs_metrics(page);
+}
+
+#[cfg(target_os = "linux")]
+fn add_procfs_metrics(page: &mut MetricsPage) {
+    let Ok(process) = procfs::process::Process::myself() else { return };
+    let seconds = |ticks: u64| ticks as f64 / procfs::ticks_per_second() as f64;
+    let mut gauge = |name, help, value: Option<f64>| {
+        page.add_metric(name, "gauge", help, value.into_iter().flat_map(single_series));
+    };
+    let stat = process.stat().ok();
+    let start = stat.as_ref().zip(procfs::boot_time_secs().ok());
+    let start = start.map(|(stat, boot_time)| boot_time as f64 + seconds(stat.starttime));
+    gauge("process_start_time_seconds", "Start of the process, in seconds since 1970", start);
+    let resident_kib = process.status().ok().and_then(|status| status.vmrss);
+    let resident_bytes = resident_kib.map(|kib| kib as f64 * 1024.0);
+    gauge("process_resident_memory_bytes", "Resident memory", resident_bytes);
+    let open_fds = process.fd_count().ok().map(|count| count as f64);
+    gauge("process_open_fds", "Open file descriptors", open_fds);
+    let cpu_time = stat.into_iter().flat_map(|it| single_series(seconds(it.utime + it.stime)));
     page.add_metric("process_cpu_seconds_total", "counter", "CPU time used, in seconds", cpu_time);
 }
 
@@ -66,38 +78,6 @@ fn disk_usage(directory: &Path) -> f64 {
         }
     }
     bytes as f64
-}
-
-/// Values from `/proc/self/stat`.
-struct Stat {
-    cpu_time_s: f64,
-    /// In seconds after the start of the machine.
-    start_time_s: f64,
-}
-
-impl Stat {
-    fn read() -> Option<Self> {
-        let text = std::fs::read_to_string("/proc/self/stat").ok()?;
-        // The program's name is in parentheses and may contain blanks. Fields have the numbers of
-        // `proc_pid_stat(5)`, minus three.
-        let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
-        let ticks = |index: usize| fields.get(index)?.parse::<f64>().ok();
-        let cpu_time = ticks(11)? + ticks(12)?;
-        Some(Self { cpu_time_s: cpu_time / TICKS_PER_S, start_time_s: ticks(19)? / TICKS_PER_S })
-    }
-}
-
-/// When the machine was started, in seconds since 1970.
-fn boot_time_s() -> Option<f64> {
-    let text = std::fs::read_to_string("/proc/stat").ok()?;
-    text.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()
-}
-
-fn resident_bytes() -> Option<f64> {
-    let text = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = text.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kib: f64 = line.trim().trim_end_matches("kB").trim().parse().ok()?;
-    Some(kib * 1024.0)
 }
 
 #[cfg(test)]

@@ -6,13 +6,13 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use heck::{ToLowerCamelCase, ToShoutySnakeCase};
 use kafka_protocol::error::ResponseError;
 use serde_json::{Map, Value, json};
 
 use super::json_views;
 use crate::api::message_schemas::{ElementType, FieldType, MessageSchema, SchemaField};
 use crate::ids::{Uuid, parse_base64, varint};
-use crate::text_normalization::{camel_case, capitals};
 
 /// Values of missing numbers: the defaults of Kafka's schemas, and those of the cluster for new topics.
 const DEFAULTS: &[(&str, i64)] = &[
@@ -55,14 +55,14 @@ impl KafkaJsonEncoder {
             object.keys().find(|name| !version_fields().any(|field| has_name(field, name)))
         {
             let known_names: Vec<_> =
-                version_fields().map(|field| camel_case(field.name)).collect();
+                version_fields().map(|field| field.name.to_lower_camel_case()).collect();
             return Err(format!("{path}{name} is unknown: there are {}", known_names.join(", ")));
         }
         let version_fields: Vec<&SchemaField> = version_fields().collect();
         for field in version_fields {
             let value = object.iter().find(|(name, _)| has_name(field, name));
             let value = value.map(|(_, value)| value).filter(|value| !value.is_null());
-            self.write_field(field, value, &format!("{path}{}", camel_case(field.name)))?;
+            self.write_field(field, value, &format!("{path}{}", field.name.to_lower_camel_case()))?;
         }
         self.write_length(0); // no tagged fields
         Ok(())
@@ -230,7 +230,7 @@ impl<'a> KafkaJsonDecoder<'a> {
             let code = value.as_i64().and_then(|code| i16::try_from(code).ok())?;
             object.insert("error".to_owned(), json!(error_name(code)));
         }
-        object.insert(camel_case(field.name), value);
+        object.insert(field.name.to_lower_camel_case(), value);
         Some(())
     }
 
@@ -272,7 +272,7 @@ impl<'a> KafkaJsonDecoder<'a> {
 /// `UNKNOWN_TOPIC_OR_PARTITION`, as in Kafka's own tools.
 fn error_name(code: i16) -> String {
     let Some(error) = ResponseError::try_from_code(code) else { return code.to_string() };
-    capitals(&format!("{error:?}"))
+    format!("{error:?}").to_shouty_snake_case()
 }
 
 fn has_name(field: &SchemaField, name: &str) -> bool {

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use futures::stream;
+use heck::ToShoutySnakeCase;
 use openraft::storage::RaftStateMachine;
 use tokio::sync::mpsc;
 
@@ -27,7 +28,6 @@ use crate::quorum::openraft_types::LogId;
 use crate::quorum::publisher::Publisher;
 use crate::quorum::snapshot::SnapshotStore;
 use crate::records::current::MetadataRecord;
-use crate::text_normalization::capitals;
 use crate::time_and_random::Clock;
 
 /// Number of entries that are applied at once.
@@ -211,7 +211,10 @@ impl LogReplay<'_> {
             if batch.is_control() {
                 count("control".to_owned(), record_count);
             } else if let Ok(records) = batch.decode_records() {
-                records.iter().map(MetadataRecord::name).for_each(|name| count(capitals(name), 1));
+                records
+                    .iter()
+                    .map(MetadataRecord::name)
+                    .for_each(|name| count(name.to_shouty_snake_case(), 1));
             } else {
                 count("unreadable".to_owned(), record_count);
             }

@@ -176,13 +176,9 @@ impl MoveState {
     }
 }
 
-const UNITS: [&str; 6] = ["B", "kB", "MB", "GB", "TB", "PB"];
-
 /// `1.2 GB`, in powers of 1,000.
 pub fn size_text(bytes: u64) -> String {
-    let power = (bytes.max(1).ilog10() as usize / 3).min(UNITS.len() - 1);
-    let decimals = usize::from(power > 0);
-    format!("{:.decimals$} {}", bytes as f64 / 1000f64.powi(power as i32), UNITS[power])
+    bytesize::ByteSize(bytes).display().si().to_string()
 }
 
 /// Reads a throttle such as `80MB`, `1.5GB/s` or `500000`, as bytes per second.
@@ -196,8 +192,8 @@ mod tests {
 
     #[test]
     fn sizes_are_written_and_read_in_powers_of_1000() {
-        let texts = [0, 999, 1_000, 1_250_000_000, u64::MAX].map(size_text);
-        assert_eq!(texts, ["0 B", "999 B", "1.0 kB", "1.2 GB", "18446.7 PB"]);
+        let texts = [0, 999, 1_000, 999_999, 1_240_000_000, u64::MAX].map(size_text);
+        assert_eq!(texts, ["0 B", "999 B", "1.0 kB", "1.0 MB", "1.2 GB", "18.4 EB"]);
         let rates = ["7", "80MB", "1.5 gb/s", "500kB"].map(|text| parse_throttle(text).unwrap());
         assert_eq!(rates, [7, 80_000_000, 1_500_000_000, 500_000]);
         for invalid_text in ["", "0", "-1", "MB", "80Mb", "0.5", "1e30", "99999PB", "NaN"] {

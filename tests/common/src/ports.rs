@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::net::TcpListener;
 use std::sync::{Mutex, PoisonError};
 
-use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::rngs::{SmallRng, SysRng};
+use rand::{RngExt, SeedableRng};
 
 const PORT_MIN: u16 = 10_000;
 /// Default start of the ephemeral port range on Linux.
@@ -25,7 +25,8 @@ pub fn free_address() -> String {
 /// A free port of 127.0.0.1.
 pub fn allocate_port() -> u16 {
     let mut allocated_ports = ALLOCATED.lock().unwrap_or_else(PoisonError::into_inner);
-    let mut random = SmallRng::from_os_rng();
+    let mut random =
+        SmallRng::try_from_rng(&mut SysRng).expect("the operating system has random bytes");
     loop {
         let port = random.random_range(PORT_MIN..first_ephemeral_port());
         if !allocated_ports.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok() {

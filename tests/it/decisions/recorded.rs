@@ -6,7 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use bytes::{Bytes, BytesMut};
-use kafka_protocol::protocol::{Decodable, Encodable, Message, Request};
+use kafka_protocol::protocol::{Decodable, Encodable, Request};
 use serde_json::Value;
 use yakt::api::{ReadRequest, WriteRequest};
 use yakt::ids::{BrokerId, QuorumView};
@@ -133,7 +133,7 @@ impl Step {
 
     /// The request, read.
     fn read_request<R: Request>(&self) -> R {
-        R::decode(&mut self.request.clone(), supported_version::<R>(self.version)).unwrap()
+        R::decode(&mut self.request.clone(), self.version).unwrap()
     }
 
     /// Decides a write; `lines` formats a response as lines.
@@ -170,7 +170,7 @@ impl Step {
         records: Vec<Record>,
         lines: fn(R::Response) -> Vec<String>,
     ) -> Outcome {
-        let version = supported_version::<R::Response>(self.version);
+        let version = self.version;
         let decode_lines =
             |mut bytes: Bytes| lines(R::Response::decode(&mut bytes, version).unwrap());
         let mut encoded_response = BytesMut::new();
@@ -211,11 +211,6 @@ pub(super) fn sorted_lines<T: Debug>(elements: impl IntoIterator<Item = T>) -> V
     let mut lines: Vec<String> = elements.collect();
     lines.sort();
     lines
-}
-
-/// The version by which the wire crate knows the message.
-fn supported_version<M: Message>(version: i16) -> i16 {
-    version.min(M::VERSIONS.max)
 }
 
 fn golden_file(name: &str) -> Vec<u8> {

@@ -2,7 +2,7 @@
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// Numbers that length fields and counts trip over, as bytes of every width.
 const BOUNDARY_VALUES: &[&[u8]] = &[

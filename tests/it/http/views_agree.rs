@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
 };
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, IteratorRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::http::{HttpResponse, TIMEOUT, send_request};
@@ -171,7 +171,7 @@ impl RandomQuorum {
             "/create_partition" => json!({
                 "topicUUID": mirrors.objects("topic").choose(random)?["id"],
                 "partitionId": random.random_range(0..4),
-                "replicas": mirrors.objects("broker").map(|it| &it["id"]).choose_multiple(random, 2),
+                "replicas": mirrors.objects("broker").map(|it| &it["id"]).sample(random, 2),
             }),
             _ => {
                 let partition = mirrors.objects("partition").choose(random)?;
@@ -228,7 +228,7 @@ impl RandomQuorum {
                 let target = ReassignablePartition::default()
                     .with_partition_index(partition["partition"].as_i64()? as i32)
                     .with_replicas(Some(
-                        mirrors.objects("broker").map(broker_id).choose_multiple(random, 3),
+                        mirrors.objects("broker").map(broker_id).sample(random, 3),
                     ));
                 let topic = ReassignableTopic::default()
                     .with_name(TopicName(str_bytes(partition["topic"].as_str()?)))

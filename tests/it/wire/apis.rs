@@ -1,9 +1,9 @@
 //! The wire crate's own types for each API: what a client sends and how it reads the answer.
 
 use bytes::{Bytes, BytesMut};
+use kafka_protocol::messages::UnregisterControllerRequest;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable, Message, Request, StrBytes};
-use yakt::api::UnregisterControllerRequest;
 use yakt::ids::ApiKey;
 
 /// One API as a client knows it.
@@ -18,12 +18,12 @@ pub(super) struct Api {
 
 fn encode_message<M: Message + Encodable>(message: &M, version: i16) -> anyhow::Result<Bytes> {
     let mut out = BytesMut::new();
-    message.encode(&mut out, version.min(M::VERSIONS.max))?;
+    message.encode(&mut out, version)?;
     Ok(out.freeze())
 }
 
 fn decode_message<M: Message + Decodable>(mut body: Bytes, version: i16) -> anyhow::Result<M> {
-    let message = M::decode(&mut body, version.min(M::VERSIONS.max))?;
+    let message = M::decode(&mut body, version)?;
     anyhow::ensure!(body.is_empty(), "{} bytes are left over", body.len());
     Ok(message)
 }

@@ -12,7 +12,7 @@ use kafka_protocol::messages::{
     AllocateProducerIdsRequest, BrokerId, DeleteTopicsRequest, MetadataRequest, TopicName,
 };
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use testkit::broker::BrokerIdentity;
 use testkit::client::Client;
 use testkit::http;

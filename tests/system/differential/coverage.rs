@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::ResponseError;
-use yakt::refusal::CONTROLLER_ID_NOT_REGISTERED;
 
 use super::tree::Node;
 
@@ -175,24 +174,13 @@ fn format_error_code(code: i16) -> String {
     code.to_string()
 }
 
-/// As Kafka spells it: `INVALID_REQUEST`. The crate writes names in camel case, and does not know the newest.
+/// As Kafka spells it: `INVALID_REQUEST`.
 fn error_name(code: i16) -> String {
-    if code == CONTROLLER_ID_NOT_REGISTERED.code() {
-        return "CONTROLLER_ID_NOT_REGISTERED".to_owned();
+    match ResponseError::try_from_code(code) {
+        None => "NONE".to_owned(),
+        Some(ResponseError::Unknown(code)) => code.to_string(),
+        Some(error) => heck::AsShoutySnakeCase(error.to_string()).to_string(),
     }
-    let error = match ResponseError::try_from_code(code) {
-        None => return "NONE".to_owned(),
-        Some(ResponseError::Unknown(code)) => return code.to_string(),
-        Some(error) => error.to_string(),
-    };
-    let mut name = String::new();
-    for ch in error.chars() {
-        if ch.is_uppercase() && !name.is_empty() {
-            name.push('_');
-        }
-        name.extend(ch.to_uppercase());
-    }
-    name
 }
 
 fn parse_codes(text: &str) -> Codes {

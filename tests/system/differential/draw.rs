@@ -23,7 +23,7 @@ use anyhow::Result;
 use kafka_protocol::messages::{BrokerId, TopicName};
 use kafka_protocol::protocol::{Request, StrBytes};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use uuid::Uuid;
 use yakt::ids::ApiKey;
 use yakt::image::{Image, PartitionView, TopicView};

@@ -86,14 +86,6 @@ impl EncodedRequest {
         self
     }
 
-    /// Adds fields that the wire crate does not know: behind all others, before the tagged ones, of which
-    /// there must be none.
-    pub(crate) fn with_unknown_fields(mut self, fields: &[u8]) -> Self {
-        let (known_fields, no_tags) = self.body.split_at(self.body.len() - 1);
-        self.body = [known_fields, fields, no_tags].concat().into();
-        self
-    }
-
     /// Says that what comes of it is known by a name of its own.
     pub(crate) fn with_scenario(mut self, name: &str) -> Self {
         name.clone_into(&mut self.scenario);

@@ -5,9 +5,9 @@ use std::time::Duration;
 use futures::FutureExt;
 use openraft::rt::deterministic_rng::DeterministicRng;
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
-use rand::Rng;
+use rand::RngExt;
 
-/// openraft has another version of `rand`, and this is the way to its generator.
+/// The generator of openraft that takes a seed.
 type Seeded = DeterministicRng<TokioRuntime>;
 
 #[derive(Debug)]

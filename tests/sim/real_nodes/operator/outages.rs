@@ -2,7 +2,7 @@
 
 use axum::http::Method;
 use kafka_protocol::messages::UnregisterBrokerRequest;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use super::actions::Action::*;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::outages::{OutageCause, random_outage};
 use crate::real_nodes_sim::cluster::Setup;

@@ -2,7 +2,7 @@
 
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{Schedule, TimedFault};
 use crate::real_nodes_sim::cluster::Setup;
@@ -126,7 +126,7 @@ impl Schedule {
             AddedVoter,
         ];
         let mut kinds = vec![Kill, Cut];
-        kinds.extend(other_kinds.choose_multiple(random, 3));
+        kinds.extend(other_kinds.sample(random, 3));
         let election_ms = 4 * (self.setup.round_trip_ms + self.setup.sync_ms);
         let mut start_ms = now_ms;
         while start_ms < now_ms + SHORT_FAULTS_EPISODE_MS {

@@ -25,9 +25,6 @@ const FEATURES: &[(&str, i16, i16)] = &[
 ];
 /// The greatest `min.insync.replicas` that the generator sets.
 const MIN_ISR_MAX: usize = 3;
-/// The field of BrokerHeartbeat that version 2 brought.
-const CORDONED_TAG: i32 = 1;
-
 /// The log directories of a broker, the same for ever: one, or two for those with even ids.
 fn log_directories(id: BrokerId) -> Vec<Uuid> {
     let base = (id.0 as u128).wrapping_mul(1_000).wrapping_add(1_000_000);
@@ -197,24 +194,10 @@ fn random_heartbeat(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
             3 => Some(vec![generator.random_uuid()]),
             _ => Some(Vec::new()),
         };
-        request =
-            request.with_unknown_tagged_field(CORDONED_TAG, encode_nullable_uuids(cordoned_dirs));
-        return Ok(EncodedRequest::new(&request, 1)?.with_declared_version(2));
+        return EncodedRequest::new(&request.with_cordoned_log_dirs(cordoned_dirs), 2);
     }
-    let version = generator
-        .random_version::<BrokerHeartbeatRequest>()
-        .min(BrokerHeartbeatRequest::VERSIONS.max);
+    let version = generator.random_version::<BrokerHeartbeatRequest>();
     EncodedRequest::new(&request, version)
-}
-
-/// A compact nullable array of uuids; all arrays here are short enough for one byte of length.
-fn encode_nullable_uuids(uuids: Option<Vec<Uuid>>) -> Bytes {
-    let mut bytes = BytesMut::new();
-    bytes.put_u8(uuids.as_ref().map_or(0, |uuids| uuids.len() as u8 + 1));
-    for uuid in uuids.iter().flatten() {
-        bytes.put_slice(uuid.as_bytes());
-    }
-    bytes.freeze()
 }
 
 /// UnregisterBroker, of a broker that is not about to become eligible: Kafka keeps the dead id then,

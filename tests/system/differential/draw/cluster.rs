@@ -1,11 +1,11 @@
 //! DescribeCluster, DescribeQuorum, ControllerRegistration, UnregisterController.
 
 use anyhow::Result;
+use kafka_protocol::messages::UnregisterControllerRequest;
 use kafka_protocol::messages::{
     BrokerId, ControllerRegistrationRequest, DescribeClusterRequest, DescribeQuorumRequest,
     TopicName, controller_registration_request as registered, describe_quorum_request as described,
 };
-use yakt::api::UnregisterControllerRequest;
 use yakt::features::{FEATURES, METADATA_VERSION, gate};
 use yakt::ids::METADATA_TOPIC;
 
@@ -54,7 +54,10 @@ pub(crate) fn register_unknown_protocol(generator: &mut Generator<'_>) -> Result
 /// UnregisterController.
 pub(crate) fn draw_unregister_controller(generator: &mut Generator<'_>) -> Result<EncodedRequest> {
     let controller_id = BrokerId(generator.pick_one(&[3001, 3001, 3001, 3000, 1, -1]));
-    EncodedRequest::new(&UnregisterControllerRequest { controller_id }, 0)
+    EncodedRequest::new(
+        &UnregisterControllerRequest::default().with_controller_id(controller_id.0),
+        0,
+    )
 }
 
 fn controller_registration(generator: &mut Generator<'_>) -> ControllerRegistrationRequest {

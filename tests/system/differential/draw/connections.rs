@@ -43,12 +43,9 @@ pub(crate) fn draw_api_versions(generator: &mut Generator<'_>) -> Result<Encoded
         return EncodedRequest::new(&request, version);
     }
     // Cluster id and node id, or neither: null and -1.
-    let cluster: &[u8] = generator.pick_one(&[b"\0".as_slice(), b"\0", b"\x08another", b"\x01"]);
-    let node = generator.pick_one(&[-1_i32, -1, 3000, 7]).to_be_bytes();
-    let encoded_request = EncodedRequest::new(&request, ApiVersionsRequest::VERSIONS.max)?;
-    Ok(encoded_request
-        .with_unknown_fields(&[cluster, &node].concat())
-        .with_declared_version(version))
+    let cluster_id = generator.pick_one(&[None, None, Some("another"), Some("")]).map(str_bytes);
+    let node_id = generator.pick_one(&[-1, -1, 3000, 7]);
+    EncodedRequest::new(&request.with_cluster_id(cluster_id).with_node_id(node_id), version)
 }
 
 /// SaslHandshake, to a listener without SASL.

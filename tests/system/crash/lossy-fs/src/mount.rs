@@ -13,7 +13,7 @@ use fuser::{
     WriteFlags,
 };
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::disk::{Disk, Ino, Trouble};
 
