@@ -59,7 +59,7 @@ def mirror(path: Path, urls: list[str]) -> None:
             while True:
                 page = fetch_page(url, cursor)
                 apply_page(state, page)
-                cursor = str(page.get("cursor", page["next"]))  # Controllers before 0.3.0 send only next.
+                cursor = page["cursor"]
                 if "query_warnings" in page:
                     print(f"{url}: {page['query_warnings']}", file=sys.stderr)
                     break

@@ -573,7 +573,7 @@ mod tests {
             "accept-loss -c a",
             "accept-loss",
             "let-go -c a --confirm b",
-            "let-go -c a --agree b",
+            "let-go -c a --confirm b",
             "run",
         ] {
             let command_line = format!("yakt {args}");

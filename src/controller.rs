@@ -172,11 +172,6 @@ pub trait RaftClient: Send + Sync + 'static {
     /// Resigns leadership as soon as another voter can take over: at once if one has the whole log, otherwise
     /// when no more entries are written. Can be called repeatedly in a term.
     fn resign(&self, epoch: Epoch);
-    /// Whether all nodes run a release that supports a migration to Kafka's controllers: it never resumes
-    /// leadership after one.
-    fn supports_quorum_transfer(&self) -> bool {
-        true
-    }
     /// Makes this observer a voter, with AddRaftVoter's checks and its two membership steps.
     fn add_voter(&self, voter: Voter) -> BoxedFuture<Result<(), Refusal>>;
     /// Removes this voter.

@@ -17,12 +17,10 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::ids::{ConfigResource, Offset, TopicId, Voter};
+use crate::records::Record;
 use crate::records::control::ControlRecord;
-use crate::records::current::MetadataRecord;
 use crate::rules::stored_features::is_relocation;
 
-pub use crate::released::functions::describe_control_records;
-pub use crate::released::record_functions::{describe_changes, describe_records};
 pub use crate::text_phrases::count_text as many;
 use change_group::ChangeGroup;
 pub use previous_state::PreviousState;
@@ -129,8 +127,8 @@ pub fn is_routine(action: &str) -> bool {
     ROUTINE_ACTIONS.contains(&action)
 }
 
-/// Works like `describe_control_records`, but with the voters before the records, or with none if they are not known.
-pub(crate) fn describe_quorum_changes(
+/// Describes control records. `old_voters` are the voters before them, or none if they are not known.
+pub fn describe_control_records(
     records: &[ControlRecord],
     old_voters: &[Voter],
 ) -> Vec<ChangeDescription> {
@@ -174,10 +172,10 @@ fn moved_voters_text(old_voters: &[Voter], voters: &[Voter]) -> Option<String> {
 /// `since_offset` was registered before.
 ///
 /// The descriptions have the old values if `previous_state` is known. It must get all records of its batch, in order.
-pub(crate) fn describe_changes_by(
+pub(crate) fn describe_changes(
     author: ChangeAuthor,
     since_offset: Offset,
-    records: &[MetadataRecord],
+    records: &[Record],
     names: &ResourceNames,
     previous_state: Option<&mut PreviousState<'_>>,
 ) -> Vec<ChangeDescription> {

@@ -35,9 +35,6 @@ use initial_feature_levels::InitialFeatureLevels;
 use meta_properties::MetaProperties;
 use nearby::NearbyLog;
 
-#[doc(hidden)]
-pub use crate::released::paths::format::files_and_locks;
-
 /// The voters of a new quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum InitialControllers {

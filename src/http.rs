@@ -65,14 +65,12 @@ use crate::settings::Settings;
 use crate::settings::listeners::HttpListener;
 use crate::sockets::BoundPort;
 
-pub use crate::released::functions::{audit_entries, parse_offset_or_time};
 pub use connections::{BODY_BYTES_MAX, CONNECTIONS_MAX, HEADERS_MAX};
 pub use context::{HttpContext, SnapshotMaker};
 pub use health::is_ready;
 pub(crate) use health::unready_reason;
 pub(crate) use history::change_filter::ChangeFilter;
-pub(crate) use history::group_by_origin::matching_audit_entries;
-pub(crate) use history::offset_or_time::OFFSET_MAX;
+pub(crate) use history::group_by_origin::audit_entries;
 pub use history::offset_or_time::OffsetOrTime;
 
 use auth::authentication::HttpAuthenticator;

@@ -104,10 +104,6 @@ pub mod cli;
 mod embedded;
 pub use embedded::{Node, NodeBuilder};
 
-mod released;
-#[doc(hidden)]
-pub use released::paths::{backup, replica_dirs, takeover};
-
 // Two simulations use items that are not public. That of what brokers store shares a file with the integration tests.
 #[cfg(test)]
 extern crate self as yakt;

@@ -8,10 +8,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use crate::ids::BrokerId;
 pub use crate::ids::close_reason::CloseReason;
 use crate::locks::lock;
-use crate::observations::NodeObservations;
 use crate::time_and_random::Ticks;
 use quorum_metrics::QuorumMetrics;
 
@@ -29,8 +27,6 @@ pub type PolicyViolationCounts = BTreeMap<(Arc<str>, &'static str), u64>;
 pub struct Metrics {
     api_metrics: Apis,
     policy_violations: Mutex<PolicyViolationCounts>,
-    /// The metrics page shows some of them, and released methods pass them on.
-    observations: Arc<NodeObservations>,
     /// Sync times and round trips.
     pub(crate) quorum: Arc<QuorumMetrics>,
     /// The programs at the HTTP listeners.
@@ -45,15 +41,6 @@ pub struct Metrics {
     /// Kafka connections refused or closed because the connection limit was reached.
     pub connections_refused: Counter,
     connections_closed: [Counter; CloseReason::ALL.len()],
-    /// Expiry of the first of this node's certificates to expire, in milliseconds since 1970; 0 without
-    /// certificates.
-    pub certificate_ends_ms: Gauge,
-    /// 1 while the Kafka controllers that this quorum replaced are active again.
-    pub old_controllers_active: Gauge,
-    /// Free space on the disk of the metadata log; 0 while it is unknown.
-    pub disk_free_bytes: Gauge,
-    /// Size of that disk; 0 while it is unknown.
-    pub disk_size_bytes: Gauge,
     /// Successful logins, including re-authentications.
     pub logins: Counter,
     logins_failed: [Counter; LoginFailure::ALL.len()],
@@ -120,17 +107,9 @@ impl Metrics {
     pub fn with_channel(channel: Arc<RaftChannelMetrics>) -> Self {
         Self { channel, ..Self::default() }
     }
-    /// A copy of these metrics, with what other parts of the node have observed and measured.
-    pub(crate) fn with_shared(
-        self,
-        observations: Arc<NodeObservations>,
-        quorum: Arc<QuorumMetrics>,
-    ) -> Self {
-        Self { observations, quorum, ..self }
-    }
-    /// Only for the released types that take the metrics, and can take no further argument or field.
-    pub(crate) fn node_observations(&self) -> &Arc<NodeObservations> {
-        &self.observations
+    /// A copy of these metrics, with those that the quorum has measured since its start.
+    pub(crate) fn with_quorum(self, quorum: Arc<QuorumMetrics>) -> Self {
+        Self { quorum, ..self }
     }
     /// The metrics of one API.
     pub fn api(&self, key: i16) -> &ApiMetrics {
@@ -158,10 +137,6 @@ impl Metrics {
     /// Number of failed authentications for this reason.
     pub fn logins_failed(&self, reason: LoginFailure) -> u64 {
         self.logins_failed[reason as usize].get()
-    }
-    /// The time of each broker's last heartbeat to this node.
-    pub fn heartbeats(&self) -> BTreeMap<BrokerId, Ticks> {
-        self.observations.heartbeats()
     }
     /// Counts violations of a rule for topics.
     pub fn add_policy_violations(&self, rule: &Arc<str>, mode: &'static str, count: u64) {

@@ -66,9 +66,6 @@ use confirmed_reads::ConfirmingMailbox;
 use quorum_adapters::{PeerApi, QuorumApi};
 pub use systemd::ServiceManager;
 
-#[doc(hidden)]
-pub use crate::released::paths::node::*;
-
 /// A running node, for the banner.
 #[derive(Clone, Copy, Debug)]
 pub struct StartedNode<'a> {
@@ -204,7 +201,7 @@ impl RunningNode {
         let observations =
             Arc::new(NodeObservations::new(security.findings().clone(), quorum.observation()));
         let metrics = Metrics::with_channel(Arc::clone(security.channel()));
-        let metrics = Arc::new(metrics.with_shared(Arc::clone(&observations), quorum.metrics()));
+        let metrics = Arc::new(metrics.with_quorum(quorum.metrics()));
         format::lost_log_recovery::note_log_created(&settings, clock.now())?;
         let broker_files = BrokerFileCache::new(&settings);
         let context = start_controller(
@@ -224,7 +221,7 @@ impl RunningNode {
             quorum.fault().spawn_vital("the JWKS refresh", task);
         }
         let https = security.web();
-        let kafka_listeners = wire::start_with_brokers(
+        let kafka_listeners = wire::start(
             kafka,
             wire_context(&quorum, &context),
             security,
@@ -345,7 +342,7 @@ fn start_controller(
     let mut controller = controller
         .with_voter_changes(voter_changes.clone())
         .with_clock_check(move || quorum_clock.is_reliable())
-        .with_metrics(Arc::clone(&metrics))
+        .with_metrics(Arc::clone(&metrics), Arc::clone(observations))
         .with_observers(Arc::clone(fetch_server.observers()));
     if let Some((queries, logs)) = replica_log_queries::ReplicaLogQueries::new(
         settings,
@@ -368,7 +365,7 @@ fn start_controller(
         state_receiver.clone(),
         Arc::clone(settings),
         Arc::clone(&clock),
-        Arc::clone(&metrics),
+        Arc::clone(observations),
     );
     let health = Arc::new(health.with_election_state(election_state));
     let quorum_api = QuorumApi {
@@ -413,8 +410,7 @@ fn start_background_tasks(
     security: &ConnectionSecurity,
     reload_certificates: &Arc<Notify>,
 ) {
-    let http::HttpContext { published: state_receiver, leader, settings, clock, metrics, .. } =
-        context;
+    let http::HttpContext { published: state_receiver, leader, settings, clock, .. } = context;
     let own_end_points = quorum.own_end_points();
     let registration =
         controller_registration::run_registration_loop(leader.clone(), own_end_points);
@@ -431,7 +427,7 @@ fn start_background_tasks(
             Arc::clone(settings),
             security.clone(),
             state_receiver.clone(),
-            Arc::clone(metrics),
+            Arc::clone(context.health.observations()),
         );
         quorum.fault().spawn_vital("the check for old controllers", old_controller_check);
     }
@@ -445,7 +441,7 @@ fn start_background_tasks(
         Arc::clone(settings),
         state_receiver.clone(),
         Arc::clone(clock),
-        Arc::clone(metrics),
+        Arc::clone(context.health.observations()),
     );
     quorum.fault().spawn_vital("the certificate check", certificate_check);
     let settings_check = ineffective_settings::watch_settings(
@@ -458,8 +454,10 @@ fn start_background_tasks(
     quorum.fault().spawn_vital("the check that brokers reach the leader", broker_check);
     let address_check = voter_addresses::check_voter_addresses(quorum.clone(), context.clone());
     quorum.fault().spawn_vital("the check of the voters' addresses", address_check);
-    let disk_check =
-        disk_space::watch_disk_space(settings.metadata_log_dir.clone(), Arc::clone(metrics));
+    let disk_check = disk_space::watch_disk_space(
+        settings.metadata_log_dir.clone(),
+        Arc::clone(context.health.observations()),
+    );
     quorum.fault().spawn_vital("the disk space check", disk_check);
 }
 
@@ -470,6 +468,7 @@ fn wire_context(quorum: &Quorum, context: &http::HttpContext) -> WireContext {
     } = context.clone();
     let peers = Arc::new(PeerApi { quorum: quorum.clone(), leader_router: leader.clone() });
     WireContext {
+        observations: Arc::clone(context.health.observations()),
         published: state_receiver,
         leader,
         feed: Arc::new(feed),

@@ -25,12 +25,28 @@ use self::observer_report::ObserverReport;
 use self::quorum_observation::QuorumObservation;
 use self::refusals::{BrokerLogins, RefusedTopics};
 use self::refused_registrations::RefusedRegistrations;
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, Millis};
 use crate::locks::lock;
 use crate::time_and_random::Ticks;
 
+/// What the periodic checks of a node have found on its host.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct HostObservation {
+    /// Free bytes on the disk of the metadata log; `None`: unknown.
+    pub disk_free_bytes: Option<u64>,
+    /// The size of that disk; `None`: unknown.
+    pub disk_size_bytes: Option<u64>,
+    /// When the first of the node's certificates expires; 0: it has none.
+    pub certificate_ends_ms: Millis,
+    /// Whether the Kafka controllers that this quorum replaced are active again.
+    pub old_controller_leads: bool,
+}
+
+/// Everything that one node has observed.
 #[derive(Debug, Default)]
-pub(crate) struct NodeObservations {
+pub struct NodeObservations {
+    /// The results of its periodic checks.
+    pub host: Mutex<HostObservation>,
     /// What this node has found wrong with itself.
     pub(crate) findings: NodeFindings,
     pub(crate) quorum: Arc<Mutex<QuorumObservation>>,
@@ -58,7 +74,8 @@ impl NodeObservations {
         Self { findings, quorum, ..Self::default() }
     }
 
-    pub(crate) fn note_heartbeat(&self, broker: BrokerId, time: Ticks) {
+    /// Stores the time of a registered broker's heartbeat.
+    pub fn note_heartbeat(&self, broker: BrokerId, time: Ticks) {
         lock(&self.heartbeat_times).insert(broker, time);
     }
 

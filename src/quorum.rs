@@ -82,7 +82,6 @@ use apply::leader_barrier::{Leadership, QuorumEventSender};
 use apply::proposer::Proposer;
 use apply::state_machine::StateMachine;
 use comparison::quorum_clock::QuorumClock;
-pub(crate) use encoding::peer_messages::request_version;
 pub use fault_handler::FaultHandler;
 use latencies::Latencies;
 use leadership::driver::LeadershipDriver;
@@ -109,8 +108,6 @@ pub(crate) use peers::former_addresses::{
 use peers::forward_to_leader::Forwarder;
 use peers::hard_states_file::PeerHardStatesFile;
 use publisher::Publisher;
-
-pub use crate::released::request_functions::ask_at;
 
 /// Time limit to close a store with a fault. After that the process ends anyway.
 const FAULT_CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -158,7 +155,7 @@ struct RunningState {
 
 /// Sends a frame with this private key and version to the node at this address, and returns the body of the response.
 /// For processes that are not a member of the quorum.
-pub(crate) async fn send_versioned_request(
+pub async fn send_versioned_request(
     security: &ConnectionSecurity,
     server: &(String, u16),
     key: i16,
@@ -408,10 +405,6 @@ impl RaftClient for Quorum {
         if self.0.leadership.leader_term().map(term_to_epoch) == Some(epoch) {
             self.0.leadership_driver.ask_to_resign(ResignReason::ControllerStuck);
         }
-    }
-
-    fn supports_quorum_transfer(&self) -> bool {
-        self.0.proposer.supports_migration_to_kafka()
     }
 
     fn add_voter(&self, voter: Voter) -> BoxedFuture<Result<(), Refusal>> {

@@ -1,27 +1,23 @@
 //! Kafka's 27 metadata records and its record batches.
 //!
-//! Whatever reads the log or a snapshot gets a [`MetadataRecord`](current::MetadataRecord), which follows Kafka's releases. Decisions return the
-//! released [`Record`], which cannot change.
-//!
 //! This module does not use the metadata state, time, disk or network.
 
 #![deny(clippy::indexing_slicing)]
 
 pub mod batch;
 pub mod control;
-pub(crate) mod current;
 pub(crate) mod special_meanings;
 
 mod field_codec;
 mod record_macros;
+mod record_table;
 mod record_values;
 mod display_value;
 
 #[cfg(test)]
 mod tests;
 
-pub use crate::released::records as metadata_records;
-pub use crate::released::records::*;
 pub use display_value::FieldValue;
 pub use field_codec::{DecodeError, EncodeError};
 pub use record_macros::{FieldSchema, Schema};
+pub use record_table::*;

@@ -7,7 +7,6 @@
 //! [`supported_keys::TABLE`] lists the keys.
 
 pub mod split_combined_mode;
-mod added_settings;
 mod formation_checks;
 pub mod jaas;
 pub mod jaas_file;
@@ -39,13 +38,15 @@ use std::sync::Arc;
 
 use crate::ids::{BrokerId, Endpoint, Secret, Uuid, Voter};
 use crate::metrics::AuthorizerMetrics;
-pub(crate) use added_settings::LOG_COMPARISON_KEY;
 use listener_security::ListenerSecurityKeys;
 use listeners::{HttpListener, ProtocolMap, join};
 pub use properties::parse_properties;
 pub use sources::describe_controller;
 pub(crate) use sources::read_unresolved;
 use tls::TlsKeys;
+
+/// The key that turns off YAKt's rules for partitions without a complete replica.
+pub(crate) const LOG_COMPARISON_KEY: &str = "yakt.log.comparison.enable";
 
 /// A struct with a default value beside the type of each field.
 macro_rules! with_defaults {
@@ -217,6 +218,14 @@ with_defaults! {
         pub yakt_cluster_name: Option<String> = None,
         /// Whether a broker or leader whose process has ended is replaced without waiting for a timeout.
         pub yakt_crash_detection_enable: bool = true,
+        /// Whether elections consider lost directories and compare logs. If not, they are Kafka's.
+        pub compares_logs: bool = true,
+        /// How long a partition waits for a replica that is down; -1: without a limit. The default is the
+        /// time limit of an unclean recovery in KIP-966.
+        pub log_comparison_wait_ms: i64 = 300_000,
+        /// `controller.quorum.append.linger.ms`. Kafka counts its 25 ms from the first request, and YAKt from
+        /// the last batch. At 100 requests a second that is 10 ms earlier, so the default is 10 ms longer.
+        pub append_linger_ms: i64 = 35,
         /// Most partitions that a decommission or a rebalance moves at one time.
         pub yakt_moves_max: usize = 50,
         /// The limit of moves at one time for the copies to one broker, and for those from one broker.

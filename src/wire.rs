@@ -65,7 +65,6 @@ use crate::ids::Endpoint;
 use crate::security::ConnectionSecurity;
 use crate::sockets::open_files::OpenFileBudget;
 
-pub use crate::released::request_functions::start;
 pub(crate) use auto_create_missing_topics::RunningBrokers;
 use connection_limits::ConnectionLimits;
 pub use context::WireContext;
@@ -82,7 +81,7 @@ pub async fn bind(listeners: &[Endpoint]) -> anyhow::Result<Vec<BoundListener>> 
 
 /// Serves the listeners until [`KafkaListeners::stop`]. With `running_brokers`, the brokers decide on the automatic
 /// creation of topics.
-pub(crate) fn start_with_brokers(
+pub(crate) fn start(
     listeners: Vec<BoundListener>,
     context: WireContext,
     security: ConnectionSecurity,
@@ -102,6 +101,6 @@ pub(crate) fn start_with_brokers(
     }
     let brokers = ConnectionLimits::allowed(max_connections).brokers;
     let class_limits = ConnectionLimits { brokers, ..by_open_files };
-    let dispatcher = dispatch::Dispatcher::with_brokers(context, security, running_brokers);
+    let dispatcher = dispatch::Dispatcher::new(context, security, running_brokers);
     KafkaListeners::start(listeners, class_limits, dispatcher)
 }

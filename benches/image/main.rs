@@ -48,7 +48,7 @@ fn measure_image(shape: &Shape) {
     measure_fencing(&mut image);
     measure_scattered_changes(&mut image, shape);
     let start = Instant::now();
-    let count = image.records().count();
+    let count = image.snapshot_records().count();
     println!("  to records       {:8.0} ms: {count} records", elapsed_ms(start));
     let start = Instant::now();
     let side_bytes = image.side_bytes().len();

@@ -53,7 +53,7 @@ impl Broker {
 }
 
 /// As [`Cluster::start`], with so many brokers that are registered, unfenced and send heartbeats.
-pub(crate) async fn start_with_brokers<'a>(
+pub(crate) async fn start<'a>(
     env: &'a Environment,
     subject: Subject,
     nodes: usize,

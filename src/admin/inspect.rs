@@ -9,12 +9,11 @@ mod watch_changes;
 mod export;
 pub(crate) mod observe;
 
-pub use crate::released::functions::{export, status, status_over_http};
 pub(crate) use config_without_secrets::format_without_secrets;
 pub use doctor::{Finding, Severity, examine};
-pub use export::{Export, export_with_warnings};
+pub use export::{Export, export};
 pub use metadata_source::MetadataSource;
 pub(crate) use probe_voters::{ProbedVoter, probe_voters};
 pub use status::{ClusterStatus, QuorumStatus, VoterStatus};
-pub(crate) use status::{StatusDetails, status_with_details, status_with_details_over_http};
+pub use status::{status, status_over_http};
 pub use watch_changes::{ChangeQuery, ChangesEnd, WatchEvent};

@@ -10,8 +10,6 @@ use crate::rules::maintenance::stop_check::StopReport;
 use crate::rules::moves::report::MovesReport;
 use crate::rules::policy::report::PolicyReport;
 
-pub use crate::released::functions::change_demotions;
-
 /// Sends the request to the leader. Returns its report, and the obstacle that prevents the request, if any.
 pub async fn change_moves(
     controllers: &BootstrapControllers,
@@ -34,6 +32,7 @@ pub async fn fetch_stop_report(
     nodes: &[i32],
 ) -> Result<StopReport> {
     let (nodes, action) = (nodes.to_vec(), MaintenanceAction::CanStop);
-    let request = MaintenanceRequest { nodes, action, is_dry_run: false, is_command: true };
-    send_operation(controllers, &CanStop(request.into())).await
+    let request =
+        MaintenanceRequest { nodes, action, is_dry_run: false, is_command: true, is_strict: false };
+    send_operation(controllers, &CanStop(request)).await
 }

@@ -99,7 +99,14 @@ pub(super) async fn with_leader_first(
         return Ok(None);
     };
     let servers = leader.into_iter().chain(controllers.servers.iter().cloned()).collect();
-    Ok(Some((BootstrapControllers { servers, security: controllers.security.clone() }, cluster_id)))
+    Ok(Some((
+        BootstrapControllers {
+            servers,
+            security: controllers.security.clone(),
+            file: controllers.file.clone(),
+        },
+        cluster_id,
+    )))
 }
 
 /// `decode` fails with a [`Refusal`] if the server has refused the request.

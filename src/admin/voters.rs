@@ -54,7 +54,7 @@ impl ActiveQuorum {
         let voters = voters.map(|it| (it.host.clone(), it.port));
         let mut servers = given.servers.clone();
         servers.extend(voters.filter(|it| !given.servers.contains(it)));
-        BootstrapControllers { servers, security: given.security.clone() }
+        BootstrapControllers { servers, security: given.security.clone(), file: given.file.clone() }
     }
 
     pub(crate) async fn find(controllers: &BootstrapControllers) -> Result<Self> {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use kafka_protocol::protocol::{Decodable, Encodable, Message};
+use kafka_protocol::protocol::{Decodable, Encodable};
 
 use crate::api::{ReadRequest, WriteRequest, auto_topic_creation};
 use crate::ids::{BrokerId, Endpoint, QuorumView, Uuid, Voter};

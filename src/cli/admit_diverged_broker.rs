@@ -15,7 +15,7 @@ pub(super) struct LetGoArgs {
     #[arg(short, long, value_name = "FILE")]
     config: PathBuf,
     /// Accept that the listed replicas become stray: the code printed below the list.
-    #[arg(long, alias = "agree", value_name = "CODE")]
+    #[arg(long, value_name = "CODE")]
     confirm: Option<String>,
 }
 

@@ -9,7 +9,6 @@ use clap::Args;
 
 use super::list_entries::{LIST_HINT, is_like_entry};
 use super::{block_on, load_settings};
-use crate::admin::inspect::observe::inherit_keys_from;
 use crate::client::cluster_address::ClusterAddress;
 use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::BootstrapControllers;
@@ -116,9 +115,6 @@ impl ClusterArgs {
             bail!("cannot read {argument}: it is neither a file nor HOST:PORT. {LIST_HINT}");
         }
         let file = self.file();
-        if let Some(file) = &file {
-            inherit_keys_from(file);
-        }
         let local_settings =
             if file.is_some() { Settings::default() } else { load_settings(None, &[])? };
         BootstrapControllers::find(None, file.as_deref(), command_config, &local_settings)

@@ -42,7 +42,7 @@ pub(super) struct DiffArgs {
     #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse, requires = "since")]
     until: Option<TimeOption>,
     /// Include frequent changes made by brokers, for example of the ISR.
-    #[arg(long, alias = "chatter")]
+    #[arg(long)]
     routine: bool,
     /// Print JSON, one object per line.
     #[arg(long)]
@@ -139,7 +139,7 @@ async fn read_from_node(
         let parameters =
             form_urlencoded::Serializer::new(String::new()).extend_pairs(&query).finish();
         let response =
-            client.get(&format!("/v1/diff?limit=10000&chatter={routine}&{parameters}")).await?;
+            client.get(&format!("/v1/diff?limit=10000&routine={routine}&{parameters}")).await?;
         http_client::response_warnings(&response).iter().for_each(|warning| print_warning(warning));
         let page = http_client::read_json(response).await?;
         let more_count = page["more"].as_u64().unwrap_or_default();

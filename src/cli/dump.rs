@@ -14,9 +14,9 @@ use crate::admin::inspect::MetadataSource;
 use crate::features::METADATA_VERSION_MIN;
 use crate::ids::{ConfigKind, Offset, base64};
 use crate::records::FieldValue;
+use crate::records::Record;
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
-use crate::records::current::MetadataRecord;
 use crate::rules::config_keys::is_secret;
 use crate::settings::Settings;
 
@@ -121,18 +121,16 @@ fn batch_json(batch: &Batch) -> anyhow::Result<Vec<Value>> {
     }
     let lines = batch.raw_records().map(|raw_record| {
         let raw_record = raw_record?;
-        let record = record_json(
-            &MetadataRecord::decode(raw_record.value)?,
-            MetadataRecord::version_of(raw_record.value)?,
-        );
+        let record =
+            record_json(&Record::decode(raw_record.value)?, Record::version_of(raw_record.value)?);
         Ok(json_line(raw_record.offset, record))
     });
     lines.collect()
 }
 
-fn record_json(record: &MetadataRecord, version: i16) -> Map<String, Value> {
+fn record_json(record: &Record, version: i16) -> Map<String, Value> {
     let mut data = fields_json(record.show(version));
-    if let MetadataRecord::Config(config) = record
+    if let Record::Config(config) = record
         && ConfigKind::from_code(config.resource_type)
             .is_some_and(|kind| is_secret(kind, &config.name))
     {

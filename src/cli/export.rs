@@ -56,8 +56,7 @@ pub(super) fn run_export(args: &ExportArgs) -> anyhow::Result<()> {
     };
     let warn = |warning: &str| print_to_stderr(&format!("Warning: {warning}."));
     let code = args.confirmation.code();
-    let export =
-        inspect::export_with_warnings(&settings, kind, &args.output, code.as_deref(), &warn);
+    let export = inspect::export(&settings, kind, &args.output, code.as_deref(), &warn);
     for file in block_on_multi_thread(export)?? {
         print_line(&file.display().to_string())?;
     }

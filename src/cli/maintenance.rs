@@ -14,7 +14,7 @@ use super::waiting::TimeLimit;
 use super::{block_on, print_line, print_to_stderr};
 use crate::admin::send_to_leader::send_operation;
 use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest};
-use crate::controller::maintenance_command::{CanStop, Demote, MaintenanceOrder};
+use crate::controller::maintenance_command::{CanStop, Demote};
 use crate::ids::BrokerId;
 use crate::rules::maintenance::demotion_report::{BrokerDemotion, DemotionReport};
 use crate::rules::maintenance::demotions::DemotionState;
@@ -84,8 +84,14 @@ pub(super) struct DemoteArgs {
 pub(super) fn run_can_stop(args: &CanStopArgs) -> anyhow::Result<ExitCode> {
     let controllers = args.cluster.bootstrap_controllers()?;
     let (nodes, action) = (args.nodes.clone(), MaintenanceAction::CanStop);
-    let request = MaintenanceRequest { nodes, action, is_dry_run: false, is_command: true };
-    let operation = CanStop(MaintenanceOrder { request, is_strict: args.strict });
+    let request = MaintenanceRequest {
+        nodes,
+        action,
+        is_dry_run: false,
+        is_command: true,
+        is_strict: args.strict,
+    };
+    let operation = CanStop(request);
     let check = async || send_operation(&controllers, &operation).await;
     let report = block_on(async {
         let first_report = check().await?;
@@ -110,9 +116,14 @@ pub(super) fn run_demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
     let is_dry_run = action == MaintenanceAction::Demote && !args.yes;
     let send = async |action: MaintenanceAction| {
         let nodes = args.brokers.clone();
-        let request = MaintenanceRequest { nodes, action, is_dry_run, is_command: true };
-        send_operation(&controllers, &Demote(MaintenanceOrder { request, is_strict: args.strict }))
-            .await
+        let request = MaintenanceRequest {
+            nodes,
+            action,
+            is_dry_run,
+            is_command: true,
+            is_strict: args.strict,
+        };
+        send_operation(&controllers, &Demote(request)).await
     };
     let report = block_on(async {
         let limit = TimeLimit::of_wait(args.wait);

@@ -45,7 +45,7 @@ pub(super) struct ObserveArgs {
 pub(super) fn run_observe(args: &ObserveArgs, log: &StderrLog) -> Result<()> {
     let controllers = args.cluster.bootstrap_controllers()?;
     let observer_logs_in = controllers.security.logs_in();
-    let settings = Settings { observer_logs_in, ..observer_settings(args)? };
+    let settings = Settings { observer_logs_in, ..observer_settings(args, &controllers)? };
     let runtime = worker_threads::start_node_workers()?;
     state_log::survive_sigquit(&runtime)?;
     drop(start_logging(&settings, log.clone()));
@@ -61,8 +61,9 @@ pub(super) fn run_observe(args: &ObserveArgs, log: &StderrLog) -> Result<()> {
 }
 
 /// The environment has no effect: on the host of a broker, its variables name the broker's directories.
-fn observer_settings(args: &ObserveArgs) -> Result<Settings> {
-    let inherited = inherited_keys()?.into_iter().map(|(key, value)| format!("{key}={value}"));
+fn observer_settings(args: &ObserveArgs, controllers: &BootstrapControllers) -> Result<Settings> {
+    let inherited =
+        inherited_keys(controllers)?.into_iter().map(|(key, value)| format!("{key}={value}"));
     let keys =
         DEFAULTS.map(str::to_owned).into_iter().chain(inherited).chain(args.overrides.clone());
     let settings = Settings::load(

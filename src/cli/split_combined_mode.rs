@@ -30,14 +30,14 @@ pub(super) fn run_split(args: &SplitArgs) -> anyhow::Result<String> {
     let file = &args.file;
     let text = read_small_file(file).with_context(|| format!("cannot read {}", file.display()))?;
     let split_configs = |new_id| {
-        let configs = split_combined_mode::split_with_first_start(&text, new_id);
+        let configs = split_combined_mode::split(&text, new_id);
         configs.with_context(|| format!("cannot split {}", file.display()))
     };
-    let (mut configs, first_start) = split_configs(NewNodeId::Broker(args.broker_id))?;
+    let mut configs = split_configs(NewNodeId::Broker(args.broker_id))?;
     let data = find_formatted_directory(&configs)?;
     let keeps_data = data.is_some() && args.broker_id.is_none();
     if keeps_data {
-        configs = split_configs(NewNodeId::Controller)?.0;
+        configs = split_configs(NewNodeId::Controller)?;
     }
     let controller = path_for_role(file, "controller");
     let broker = path_for_role(file, "broker");
@@ -65,7 +65,7 @@ pub(super) fn run_split(args: &SplitArgs) -> anyhow::Result<String> {
                     meta.cluster_id,
                 )
             });
-            let instructions = new_cluster_instructions(&first_start, &controller, &broker);
+            let instructions = new_cluster_instructions(&configs.first_start, &controller, &broker);
             summary + &instructions + &warning.unwrap_or_default()
         }
     })

@@ -17,14 +17,12 @@ use super::backup::parse_bounded_duration;
 use super::cluster_args::ClusterArgs;
 use super::waiting::TimeLimit;
 use super::{block_on, print_line};
-use crate::admin::inspect::{
-    self, ClusterStatus, ProbedVoter, QuorumStatus, StatusDetails, VoterStatus,
-};
+use crate::admin::inspect::{self, ClusterStatus, ProbedVoter, QuorumStatus, VoterStatus};
 use crate::client::cluster_address::ClusterAddress;
 use crate::client::kafka_client::BootstrapControllers;
 use crate::ids::BrokerId;
 use crate::observations::observer_report::ObserverReport;
-use crate::rules::health::{HealthNote, ProblemKind, next_steps};
+use crate::rules::health::{HealthAssessment, HealthNote, ProblemKind, next_steps};
 use crate::settings::Settings;
 use crate::text_escaping::escape_line;
 use crate::text_phrases::{count_text, first_ids};
@@ -58,17 +56,17 @@ pub(super) fn run_status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
         let result = Box::pin(fetch_status(cluster, &known_source)).await;
         result.inspect(|_| source.set(Some(known_source)))
     };
-    let (status, details, probed_voters) = block_on(async {
-        let obstacle = |(status, ..): &(ClusterStatus, _, _)| {
+    let (status, probed_voters) = block_on(async {
+        let obstacle = |(status, ..): &(ClusterStatus, _)| {
             let summaries: Vec<_> = status.health.problems.iter().map(|it| &*it.summary).collect();
             (!summaries.is_empty()).then(|| summaries.join(". "))
         };
         limit.repeat_request(request().await, &request, obstacle).await
     })??;
     print_line(&if args.json {
-        format_json(&status, &details, &probed_voters)?
+        format_json(&status, &probed_voters)?
     } else {
-        let text = format_status(&status, &details, &probed_voters, args.verbose);
+        let text = format_status(&status, &probed_voters, args.verbose);
         terminal_width().map(|width| wrap_lines(&text, width)).unwrap_or(text)
     })?;
     let is_healthy = status.health.problems.is_empty();
@@ -77,9 +75,8 @@ pub(super) fn run_status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
 
 /// What the command prints with `--verbose`.
 pub(super) fn status_text(cluster: &ClusterArgs) -> anyhow::Result<String> {
-    let (status, details, probed_voters) =
-        block_on(fetch_status(cluster, &find_source(cluster)?))??;
-    Ok(format_status(&status, &details, &probed_voters, true))
+    let (status, probed_voters) = block_on(fetch_status(cluster, &find_source(cluster)?))??;
+    Ok(format_status(&status, &probed_voters, true))
 }
 
 /// The listeners to ask. It fails only for invalid arguments and files, and at the end of `--timeout`.
@@ -94,15 +91,13 @@ fn find_source(cluster: &ClusterArgs) -> anyhow::Result<ClusterAddress> {
 async fn fetch_status(
     cluster: &ClusterArgs,
     source: &ClusterAddress,
-) -> anyhow::Result<(ClusterStatus, StatusDetails, Vec<ProbedVoter>)> {
-    let (status, details) = match source {
-        ClusterAddress::Http(client) => inspect::status_with_details_over_http(client).await?,
-        ClusterAddress::Controllers(controllers) => {
-            inspect::status_with_details(controllers).await?
-        }
+) -> anyhow::Result<(ClusterStatus, Vec<ProbedVoter>)> {
+    let status = match source {
+        ClusterAddress::Http(client) => inspect::status_over_http(client).await?,
+        ClusterAddress::Controllers(controllers) => inspect::status(controllers).await?,
     };
-    if status.quorum.is_some() || details.observer.is_some() {
-        return Ok((status, details, Vec::new()));
+    if status.quorum.is_some() || status.observer.is_some() {
+        return Ok((status, Vec::new()));
     }
     let security = match source {
         ClusterAddress::Controllers(controllers) => controllers.security.clone(),
@@ -112,16 +107,14 @@ async fn fetch_status(
                 .security
         }
     };
-    let voters = inspect::probe_voters(&details.voters, &security, &status.cluster_id).await;
-    Ok((status, details, voters))
+    let voters = inspect::probe_voters(&status.voters, &security, &status.cluster_id).await;
+    Ok((status, voters))
 }
 
 /// The fields of `/v1/health`, and what the screen shows.
-fn format_json(
-    status: &ClusterStatus,
-    StatusDetails { observer, versions, claims, remedies, causes, notes, .. }: &StatusDetails,
-    probed_voters: &[ProbedVoter],
-) -> anyhow::Result<String> {
+fn format_json(status: &ClusterStatus, probed_voters: &[ProbedVoter]) -> anyhow::Result<String> {
+    let ClusterStatus { observer, versions, health, .. } = status;
+    let (HealthAssessment { claims, remedies, causes, .. }, notes) = (health, health.notes());
     let quorum = status.quorum.as_ref().map(|quorum| {
         let voters = quorum.voters.iter().map(|voter| {
             json!({
@@ -140,7 +133,6 @@ fn format_json(
     });
     let brokers =
         status.brokers.iter().map(|(id, is_fenced)| json!({"id": id.0, "fenced": is_fenced}));
-    let health = &status.health;
     let mut document = json!({
         "status": health.status(),
         "node_id": health.node_id,
@@ -172,14 +164,13 @@ fn format_json(
 /// The status as text, on one screen. All text of the response is escaped, because it can come from any release.
 fn format_status(
     status: &ClusterStatus,
-    details: &StatusDetails,
     probed_voters: &[ProbedVoter],
     is_verbose: bool,
 ) -> String {
-    let observer = details.observer.as_ref();
+    let observer = status.observer.as_ref();
     let mut text = format!("Cluster     {}\n", escape_line(&status.cluster_id));
     text += &match &status.quorum {
-        Some(quorum) => format_quorum(quorum) + &format_versions(quorum, details),
+        Some(quorum) => format_quorum(quorum) + &format_versions(quorum, status),
         None => format_leaderless_quorum(probed_voters),
     };
     let ClusterStatus {
@@ -204,8 +195,8 @@ fn format_status(
         text += "Note        Without a leader, these figures are from one controller's copy, and can be outdated.\n";
     }
     text.extend(
-        details
-            .notes
+        health
+            .notes()
             .iter()
             .map(|note| format!("Note        {}\n", escape_line(&note.full_text()))),
     );
@@ -215,7 +206,7 @@ fn format_status(
         return text + "Cluster is healthy.";
     }
     let format = if is_verbose { format_problems_with_hints } else { format_problems_and_steps };
-    text + "Problems\n" + &format(&health.problems, details).join("\n")
+    text + "Problems\n" + &format(health).join("\n")
 }
 
 /// The lines about a cluster whose controllers are Apache's.
@@ -244,14 +235,14 @@ pub(super) fn format_observer_report(report: &ObserverReport) -> String {
     text
 }
 
-/// One line with the voters of each version. Apache's controllers and releases before 0.3.0 do not tell versions.
-fn format_versions(quorum: &QuorumStatus, details: &StatusDetails) -> String {
-    if details.versions.is_empty() {
+/// One line with the voters of each version. Apache's controllers do not tell versions.
+fn format_versions(quorum: &QuorumStatus, status: &ClusterStatus) -> String {
+    if status.versions.is_empty() {
         return String::new();
     }
     let mut voters_by_version: BTreeMap<&str, Vec<BrokerId>> = BTreeMap::new();
     for voter in &quorum.voters {
-        let version = details.versions.get(&voter.id.0).map_or("unknown", String::as_str);
+        let version = status.versions.get(&voter.id.0).map_or("unknown", String::as_str);
         voters_by_version.entry(version).or_default().push(voter.id);
     }
     let groups = voters_by_version.iter().map(|(version, ids)| {
@@ -367,11 +358,11 @@ mod tests {
             Brokers     2 of 2 are alive
             Partitions  12 in 2 topics; 0 without a leader, 0 with replicas out of sync
             Cluster is healthy."#]]
-        .assert_eq(&format_status(&status, &StatusDetails::default(), &[], false));
+        .assert_eq(&format_status(&status, &[], false));
 
         let versions = [(1, "0.3.0 (commit 1)".to_owned()), (3, "0.3.0 (commit 1)".to_owned())];
-        let details = StatusDetails { versions: versions.into(), ..StatusDetails::default() };
-        let text = format_status(&status, &details, &[], false);
+        status.versions = versions.into();
+        let text = format_status(&status, &[], false);
         assert!(text.contains("\nVersion     0.3.0 (commit 1) on 1, 3; unknown on 2\n"), "{text}");
 
         let quorum = status.quorum.as_mut().unwrap();
@@ -379,8 +370,7 @@ mod tests {
         quorum.voters[2] = voter_status(3, 99, None);
         status.brokers[1].1 = true;
         (status.leaderless, status.under_replicated) = (1, 6);
-        // As controllers of an older release are judged.
-        let status = status.with_health(None);
+        status.versions.clear();
         expect_test::expect![[r#"
             Cluster     abc
             Quorum      node 1 leads in epoch 3; 1 of 3 voters are up to date
@@ -389,24 +379,15 @@ mod tests {
                         3  c3:9093  no fetch received by this leader
             Brokers     1 of 2 are alive; fenced: 102
             Partitions  12 in 2 topics; 1 without a leader, 6 with replicas out of sync
-            Problems
-              critical  1 partition is offline (no leader)
-                        Clients can neither read nor write. Check whether the brokers run. If one does not, start it. If it does, see its log, and check its connection to the controllers.
-              warning   6 partitions are under-replicated
-                        Replicas are out of sync. Check whether the brokers run. If one does not, start it. If it does, see its log, and check its connection to the controllers.
-              warning   1 broker is down (fenced): 102
-                        Check whether broker 102 runs. If it does not, start it. If it does, see its log, and check its connection to the controllers.
-              warning   2 controllers are behind the leader: 2, 3
-                        Check whether controllers 2, 3 run. If one does not, start it. If it does, check its host for pauses and a hanging disk, and DNS and the firewalls at both ends."#]]
-        .assert_eq(&format_status(&status, &StatusDetails::default(), &[], false));
+            Cluster is healthy."#]]
+        .assert_eq(&format_status(&status, &[], false));
         let json: serde_json::Value =
-            serde_json::from_str(&format_json(&status, &StatusDetails::default(), &[]).unwrap())
-                .unwrap();
-        assert_eq!((&json["status"], &json["quorum"]["leader"]), (&json!("critical"), &json!(1)));
-        assert_eq!(json["problems"][2]["name"], "fenced_brokers");
+            serde_json::from_str(&format_json(&status, &[]).unwrap()).unwrap();
+        assert_eq!((&json["status"], &json["quorum"]["leader"]), (&json!("healthy"), &json!(1)));
 
-        let leaderless_status = ClusterStatus::default().with_health(None);
-        let text = format_status(&leaderless_status, &StatusDetails::default(), &[], false);
+        let leaderless_status =
+            ClusterStatus::default().with_health(HealthAssessment::without_leader());
+        let text = format_status(&leaderless_status, &[], false);
         assert!(
             text.contains("Quorum      no leader\n")
                 && text.contains("can be outdated")
@@ -435,9 +416,8 @@ mod tests {
             ..ClusterStatus::default()
         };
         let versions = [1, 2, 3].map(|id| (id, "0.3.0 (commit 1)".to_owned())).into();
-        let details = StatusDetails { versions, ..StatusDetails::default() };
-        let (status, details) = status.with_assessment(Some(assess_three_brokers_down()), details);
-        let text = wrap_lines(&format_status(&status, &details, &[], false), 80);
+        let status = ClusterStatus { versions, ..status }.with_health(assess_three_brokers_down());
+        let text = wrap_lines(&format_status(&status, &[], false), 80);
         expect_test::expect![[r#"
             Cluster     abc
             Quorum      node 1 leads in epoch 3; 3 of 3 voters are up to date
@@ -463,8 +443,8 @@ mod tests {
             Fallbacks   replace broker, elect leaders (can lose data; see --verbose)"#]]
         .assert_eq(&text);
         assert!(text.split_whitespace().count() <= 165 && text.lines().count() <= 24);
-        let verbose_text = format_status(&status, &details, &[], true);
-        assert!(details.remedies.iter().all(|remedy| verbose_text.contains(&remedy.text)));
+        let verbose_text = format_status(&status, &[], true);
+        assert!(status.health.remedies.iter().all(|remedy| verbose_text.contains(&remedy.text)));
     }
 
     /// Controllers of earlier releases, and Apache's, send such text unchanged.
@@ -474,8 +454,8 @@ mod tests {
         let voters = vec![VoterStatus { address: Some(text()), ..voter_status(1, 0, None) }];
         let quorum =
             QuorumStatus { leader: BrokerId(1), epoch: 3, is_by_leader: true, now: 0, voters };
-        let mut status =
-            ClusterStatus { cluster_id: text(), ..ClusterStatus::default() }.with_health(None);
+        let mut status = ClusterStatus { cluster_id: text(), ..ClusterStatus::default() }
+            .with_health(HealthAssessment::without_leader());
         status.quorum = Some(quorum);
         status.health.moves = Some(text());
         let problem = &mut status.health.problems[0];
@@ -486,12 +466,9 @@ mod tests {
             migration_warnings: vec![text()],
             ..ObserverReport::default()
         };
-        let details = StatusDetails {
-            observer: Some(observer),
-            notes: vec![NoteKind::ClaimedBroker.with_text(text())],
-            ..StatusDetails::default()
-        };
-        let output = format_status(&status, &details, &[], false);
+        status.observer = Some(observer);
+        status.health.set_notes(vec![NoteKind::ClaimedBroker.with_text(text())]);
+        let output = format_status(&status, &[], false);
         assert_eq!(output.matches(r"a\nb").count(), 9, "{output}");
     }
 

@@ -43,7 +43,7 @@ pub(super) fn run_strays(args: &StraysArgs) -> anyhow::Result<()> {
             should_restore_separately: args.separate,
             is_unclean_accepted: args.unclean,
         };
-        let strays = StrayReplicas::find_with_options(&args.config, &options).await?;
+        let strays = StrayReplicas::find(&args.config, &options).await?;
         let Some(code) = &args.confirm else {
             return print_line(&format_strays(&strays, args));
         };

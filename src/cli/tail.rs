@@ -17,7 +17,7 @@ use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::BootstrapControllers;
 use crate::describe::ResourceNames;
 use crate::describe::resource_names::{ReplayedNames, UNKNOWN_NAMES_WARNING};
-use crate::http::{ChangeFilter, OffsetOrTime, matching_audit_entries};
+use crate::http::{ChangeFilter, OffsetOrTime, audit_entries};
 use crate::image::Image;
 use crate::records::batch::Batch;
 use crate::time_and_random::utc;
@@ -82,7 +82,7 @@ struct FilterArgs {
     #[arg(short = 'q', long, value_name = "TEXT")]
     search: Option<String>,
     /// Include frequent changes made by brokers, for example of the ISR.
-    #[arg(long, alias = "chatter")]
+    #[arg(long)]
     routine: bool,
 }
 
@@ -115,7 +115,7 @@ impl FilterArgs {
         let present_parameters =
             all_parameters.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)));
         // All releases know this name.
-        present_parameters.chain(routine.then_some(("chatter", "true")))
+        present_parameters.chain(routine.then_some(("routine", "true")))
     }
 
     fn query(&self) -> String {
@@ -224,8 +224,7 @@ fn tail_apache(
             }
             let names = ResourceNames::new(follower.image().clone());
             for batch in batches {
-                let entries =
-                    matching_audit_entries(&batch.clone().into(), &names, &filter, Some(&state))?;
+                let entries = audit_entries(&batch.clone().into(), &names, &filter, Some(&state))?;
                 entries.iter().try_for_each(|entry| printer.print_entry(entry))?;
                 state.apply_batch(&batch, &[])?;
             }
@@ -266,7 +265,7 @@ fn tail_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> 
             && end_position.is_none_or(|bound| is_batch_before(batch, bound))
         {
             let image_before = state.as_ref().filter(|_| is_known);
-            let entries = matching_audit_entries(&logged, &names, &filter, image_before)?;
+            let entries = audit_entries(&logged, &names, &filter, image_before)?;
             entries.iter().try_for_each(|entry| printer.print_entry(entry))?;
         }
         if !is_known {

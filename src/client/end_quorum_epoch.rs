@@ -16,9 +16,6 @@ use crate::feed::SuccessorQuorum;
 use crate::ids::{Endpoint, Epoch, METADATA_TOPIC, Voter};
 use crate::security::ConnectionSecurity;
 
-/// The target that released versions log with; filters in `yakt.log` name it.
-const LOG_TARGET: &str = "yakt::takeover::end_quorum_epoch";
-
 /// The leader of these controllers.
 pub async fn find_leader(
     security: &ConnectionSecurity,
@@ -50,7 +47,6 @@ pub async fn end_epoch(
                 if let Err(error) = send_end_quorum_epoch(security, &address, request).await {
                     // That controller waits for its timeout instead.
                     tracing::debug!(
-                        target: LOG_TARGET,
                         "cannot send EndQuorumEpoch to {}:{}: {error:#}",
                         address.0,
                         address.1

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -53,6 +53,9 @@ pub struct BootstrapControllers {
     pub servers: Vec<(String, u16)>,
     /// TLS and SASL for the connections.
     pub security: ConnectionSecurity,
+    /// The properties file that has named them. It stands in for those of all brokers, if the
+    /// controllers turn out to be Apache's.
+    pub file: Option<PathBuf>,
 }
 
 impl BootstrapControllers {
@@ -78,7 +81,11 @@ impl BootstrapControllers {
             Some(command_config) => client_security(&read_properties(command_config)?)?,
             None => listener_security::of_broker(&properties).map_err(anyhow::Error::msg)?,
         };
-        Ok(Self { servers, security: ConnectionSecurity::to_dial(listener, &keys)? })
+        Ok(Self {
+            servers,
+            security: ConnectionSecurity::to_dial(listener, &keys)?,
+            file: file.map(Path::to_owned),
+        })
     }
 
     /// Whether the first controller that answers is one of Apache's.

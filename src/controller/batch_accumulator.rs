@@ -8,9 +8,9 @@ use crate::controller::{BackgroundTask, RecordOrigin};
 use crate::features;
 use crate::ids::{BrokerId, Epoch, Millis};
 use crate::image::Image;
+use crate::records::Record;
 use crate::records::batch::{Batch, BatchBuilder};
 use crate::records::control::ControlRecord;
-use crate::records::current::MetadataRecord;
 
 /// A batch of at least this size takes no further decision.
 const BYTES_MAX: usize = 64 * 1024;
@@ -69,7 +69,7 @@ impl BatchAccumulator {
     /// Adds all records of one decision, or none, and applies them to `ahead`.
     pub(super) fn add(
         &mut self,
-        records: &[MetadataRecord],
+        records: &[Record],
         sessionless_brokers: &[BrokerId],
         origin: &RecordOrigin,
         ahead: &mut Image,
@@ -77,12 +77,12 @@ impl BatchAccumulator {
         let mark = self.builder.mark();
         let version = metadata_version(ahead, records);
         for record in records {
-            if let Err(error) = self.builder.push_record(record, version) {
+            if let Err(error) = self.builder.push(record, version) {
                 self.builder.undo(mark);
                 return Err(Rejected::Unencodable(error.to_string()));
             }
         }
-        let records_read = self.builder.decode_since(mark);
+        let records_read = self.builder.read_since(mark);
         let epoch = self.builder.epoch();
         let time = self.builder.time();
         let offset = ahead.end_offset();
@@ -131,10 +131,10 @@ pub(super) fn encode_control_batch(
 
 /// The metadata.version for encoding the records: the finalized one, or, in an empty log, the one that these
 /// records set.
-fn metadata_version(image: &Image, records: &[MetadataRecord]) -> i16 {
+fn metadata_version(image: &Image, records: &[Record]) -> i16 {
     let initial_version = || {
         records.iter().find_map(|record| match record {
-            MetadataRecord::FeatureLevel(level) if level.name == features::METADATA_VERSION => {
+            Record::FeatureLevel(level) if level.name == features::METADATA_VERSION => {
                 Some(level.feature_level)
             }
             _ => None,
@@ -151,9 +151,9 @@ fn metadata_version(image: &Image, records: &[MetadataRecord]) -> i16 {
 mod tests {
     use super::*;
     use crate::ids::Uuid;
-    use crate::records::current::TopicRecord;
+    use crate::records::TopicRecord;
 
-    fn topic_records(name: &str, id: u128) -> Vec<MetadataRecord> {
+    fn topic_records(name: &str, id: u128) -> Vec<Record> {
         let topic_id = Uuid::from_u128(id);
         let name = name.to_owned();
         vec![TopicRecord { name, topic_id }.into()]

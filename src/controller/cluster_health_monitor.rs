@@ -2,7 +2,7 @@
 //!
 //! The leader knows the controllers and the brokers; each node alone knows its own disk and certificates. So every node
 //! sends its condition to the leader and gets the list of all problems, both as JSON in a tagged field of
-//! DescribeQuorum. Kafka's clients and older releases ignore that field, and the request needs the permission that it
+//! DescribeQuorum. Kafka's clients ignore that field, and the request needs the permission that it
 //! needs in Kafka. `yakt status` asks in the same way.
 
 mod event_reader;
@@ -34,21 +34,17 @@ use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
 use crate::ids::{ApiKey, BrokerId, Epoch, Offset};
 use crate::locks::lock;
-use crate::metrics::Metrics;
 use crate::observations::NodeObservations;
 use crate::rules::Caller;
 use crate::rules::client_endpoints::voter_address;
 use crate::rules::health::{
-    self, ClusterHealth, EVIDENCE_WAIT_MS_MAX, FIRST_RESPONSE_WAIT_MS_MAX, HealthAssessment,
-    NodeCondition, NodeReport, NoteKind, PartitionProblems, ProblemKind, REPORT_AGE_MS_MAX,
-    RecentEvents,
+    self, EVIDENCE_WAIT_MS_MAX, FIRST_RESPONSE_WAIT_MS_MAX, HealthAssessment, NodeReport, NoteKind,
+    PartitionProblems, ProblemKind, REPORT_AGE_MS_MAX, RecentEvents,
 };
 use crate::rules::offline_partitions::pending_election::WaitKind;
 use crate::rules::policy::PolicyCache;
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, Ticks};
-
-pub use crate::released::request_functions::health_of;
 
 /// The tagged field of DescribeQuorum requests and responses. Kafka's own tags are small numbers.
 pub const HEALTH_TAG: i32 = 20_100;
@@ -68,7 +64,7 @@ const NODES_MAX: usize = 100;
 /// The release and commit of each controller that has reported lately, by node id.
 pub(crate) type ControllerVersions = BTreeMap<i32, String>;
 
-/// What a response has under [`HEALTH_TAG`]. Older releases send and read only the health.
+/// What a response has under [`HEALTH_TAG`].
 #[derive(Serialize, Deserialize)]
 pub(crate) struct HealthAnswer {
     #[serde(flatten)]
@@ -84,7 +80,7 @@ pub(crate) struct HealthAnswer {
 pub(crate) type VoterAddresses = BTreeMap<i32, Option<(String, u16)>>;
 
 impl HealthAnswer {
-    /// `None`: the node runs an older release.
+    /// `None`: the response has none, or it cannot be read.
     pub(crate) fn from_response(response: &DescribeQuorumResponse) -> Option<Self> {
         serde_json::from_slice(response.unknown_tagged_fields.get(&HEALTH_TAG)?).ok()
     }
@@ -97,7 +93,6 @@ pub struct HealthMonitor {
     fetch_server: FetchServer,
     settings: Arc<Settings>,
     clock: Arc<dyn Clock>,
-    metrics: Arc<Metrics>,
     observations: Arc<NodeObservations>,
     state: Arc<Mutex<HealthState>>,
     policy_cache: Arc<Mutex<PolicyCache>>,
@@ -149,7 +144,7 @@ struct ExchangedHealth {
     received_at: Ticks,
     leader: Option<BrokerId>,
     epoch: Epoch,
-    health: ClusterHealth,
+    health: HealthAssessment,
     controllers_without_vote: usize,
 }
 
@@ -160,15 +155,14 @@ impl HealthMonitor {
         published_state: watch::Receiver<Arc<PublishedState>>,
         settings: Arc<Settings>,
         clock: Arc<dyn Clock>,
-        metrics: Arc<Metrics>,
+        observations: Arc<NodeObservations>,
     ) -> Self {
         Self {
             published_state,
             fetch_server,
             settings,
             clock,
-            observations: Arc::clone(metrics.node_observations()),
-            metrics,
+            observations,
             state: Arc::default(),
             policy_cache: Arc::default(),
             election_state: Arc::default(),
@@ -242,14 +236,13 @@ impl HealthMonitor {
             let epoch = state_before.quorum.epoch;
             drop(state_before);
             let finding_kinds = self.observations.findings.kinds();
-            let assessment = self.ask_once(leader).await;
-            let note = assessment
+            let health = self.ask_once(leader).await;
+            let note = health
                 .notes()
                 .into_iter()
                 .find(|note| note.kind == NoteKind::ControllerWithoutVote);
             let controllers_without_vote = note.map_or(0, |note| note.count);
-            let HealthAssessment { health, is_provisional, .. } = assessment;
-            let is_provisional = is_provisional
+            let is_provisional = health.is_provisional
                 || health.problem(ProblemKind::UnconfirmedControllers).is_some()
                 || health.problem(ProblemKind::UnconfirmedBrokers).is_some();
             let received_at = self.clock.ticks();
@@ -279,7 +272,7 @@ impl HealthMonitor {
         }
     }
 
-    /// Works like `ask`, but with the claims and the remedies.
+    /// The health of the cluster as the leader judges it, or as far as this node knows it if no leader answers.
     pub(crate) async fn assess(&self, leader: &LeaderRouter) -> HealthAssessment {
         let started_at = Instant::now();
         loop {
@@ -302,7 +295,8 @@ impl HealthMonitor {
         lock(&self.state).latest_health.as_ref().map_or(0, |latest| latest.controllers_without_vote)
     }
 
-    pub(crate) fn observations(&self) -> &Arc<NodeObservations> {
+    /// What this node has observed.
+    pub fn observations(&self) -> &Arc<NodeObservations> {
         &self.observations
     }
 
@@ -347,19 +341,11 @@ impl HealthMonitor {
                 leader.ask_remote_leader(&kafka_request).await
             }
         };
-        let Ok(Ok(body)) = tokio::time::timeout(LEADER_TIMEOUT, response).await else {
+        let body = tokio::time::timeout(LEADER_TIMEOUT, response).await.ok().and_then(Result::ok);
+        let Some(HealthAnswer { assessment, versions, .. }) = body.and_then(decode_health) else {
             return self.run_evaluation(|this| this.evaluate(true)).await;
         };
-        // A leader of an older release sends no health, or knows no topic policies.
-        let Some(HealthAnswer { mut assessment, versions, .. }) = decode_health(body) else {
-            let mut assessment = self.run_evaluation(|this| this.evaluate(false)).await;
-            assessment.is_provisional = false;
-            return assessment;
-        };
         lock(&self.state).leader_versions = Some((self.clock.ticks(), versions));
-        if assessment.claims.is_empty() {
-            self.add_policy_problems(&mut assessment.health);
-        }
         assessment
     }
 
@@ -392,7 +378,7 @@ impl HealthMonitor {
     }
 
     /// [`Self::latest`] for async tasks.
-    pub async fn latest_health_async(&self) -> ClusterHealth {
+    pub async fn latest_health_async(&self) -> HealthAssessment {
         match self.cached_cluster_health() {
             Some(health) => health,
             None => self.run_evaluation(Self::latest).await,
@@ -400,11 +386,11 @@ impl HealthMonitor {
     }
 
     /// The result of the last exchange. If that is outdated, this node evaluates the health.
-    pub fn latest(&self) -> ClusterHealth {
-        self.cached_cluster_health().unwrap_or_else(|| self.evaluate(false).health)
+    pub fn latest(&self) -> HealthAssessment {
+        self.cached_cluster_health().unwrap_or_else(|| self.evaluate(false))
     }
 
-    fn cached_cluster_health(&self) -> Option<ClusterHealth> {
+    fn cached_cluster_health(&self) -> Option<HealthAssessment> {
         let published_state = self.current_state();
         let ticks = self.clock.ticks();
         let state = lock(&self.state);
@@ -431,7 +417,7 @@ impl HealthMonitor {
                 .retain(|_, (received_at, _)| now.ms_since(*received_at) <= REPORT_AGE_MS_MAX);
             state.leader_searches.remove_old(now);
             if state.node_conditions.len() < NODES_MAX {
-                let node_id = report.condition.node_id;
+                let node_id = report.node_id;
                 state.leader_searches.note_report(&report, now);
                 state.node_conditions.insert(node_id, (now, report));
             }
@@ -456,7 +442,7 @@ impl HealthMonitor {
         let mut versions = from_leader.map(|(_, versions)| versions).unwrap_or_default();
         for (id, (time, report)) in &state.node_conditions {
             if is_recent(time) && Some(*time) >= leader_time {
-                versions.insert(*id, report.version.as_deref().unwrap_or("0.2.0").to_owned());
+                versions.insert(*id, report.version.clone());
             }
         }
         versions.insert(self.settings.node_id.0, RELEASE_AND_COMMIT.to_owned());
@@ -484,20 +470,21 @@ pub(crate) async fn wait_for_evidence(
 }
 
 /// A DescribeQuorum request that asks for the health of the cluster, too.
-pub fn describe_quorum(condition: Option<&NodeCondition>) -> DescribeQuorumRequest {
-    request_with_report(&condition)
+pub fn health_question() -> DescribeQuorumRequest {
+    request_with_report(None)
 }
 
-fn request_with_report(report: &impl Serialize) -> DescribeQuorumRequest {
+fn request_with_report(report: Option<&NodeReport>) -> DescribeQuorumRequest {
     let mut request = describe_quorum_request();
-    let report = serde_json::to_vec(report).expect("numbers and names are JSON");
+    let report = serde_json::to_vec(&report).expect("numbers and names are JSON");
     request.unknown_tagged_fields.insert(HEALTH_TAG, report.into());
     request
 }
 
 fn health_request(report: &NodeReport) -> Bytes {
     let mut body = BytesMut::new();
-    let encode_result = request_with_report(&report).encode(&mut body, DESCRIBE_QUORUM_VERSION);
+    let encode_result =
+        request_with_report(Some(report)).encode(&mut body, DESCRIBE_QUORUM_VERSION);
     encode_result.expect("the request has only fields of this version");
     body.freeze()
 }
@@ -513,14 +500,33 @@ fn decode_health(mut body: Bytes) -> Option<HealthAnswer> {
 mod tests {
     use super::*;
 
+    /// The messages travel between releases, so their names must stay. These are from 0.7.0.
     #[test]
-    fn reports_and_conditions_of_older_releases_read_each_other() {
-        let condition =
-            NodeCondition { node_id: 2, disk_free_bytes: Some(7), ..NodeCondition::default() };
-        let report = NodeReport { condition: condition.clone(), ..NodeReport::default() };
-        let report_json = serde_json::to_vec(&report).unwrap();
-        assert_eq!(serde_json::from_slice::<NodeCondition>(&report_json).unwrap(), condition);
-        let condition_json = serde_json::to_vec(&condition).unwrap();
-        assert_eq!(serde_json::from_slice::<NodeReport>(&condition_json).unwrap(), report);
+    fn reports_and_answers_keep_their_json() {
+        let report = serde_json::json!({
+            "node_id": 2, "disk_free_bytes": 7, "disk_size_bytes": 9, "certificate_ends_ms": 5,
+            "old_controller_leads": true, "version": "0.7.0 (commit 13509a21)", "failed_logins": [4],
+        });
+        assert_keeps_fields::<NodeReport>(&report);
+        let problem = serde_json::json!({
+            "name": "fenced_brokers", "severity": "warning", "count": 1, "summary": "s", "hint": "h",
+            "object_type": "broker", "objects": ["1"],
+        });
+        let answer = serde_json::json!({
+            "node_id": 2, "is_complete": true, "problems": [problem], "moves": "m",
+            "claims": [{"name": "active_leader", "state": "confirmed"}], "remedies": [],
+            "causes": {"fenced_brokers": "c"}, "typed_notes": [], "notes": ["n"],
+            "setting_note_count": 0, "is_provisional": true,
+            "versions": {"2": "0.7.0 (commit 13509a21)"}, "voters": {"2": ["c2", 9093]},
+        });
+        assert_keeps_fields::<HealthAnswer>(&answer);
+    }
+
+    fn assert_keeps_fields<T: Serialize + for<'a> Deserialize<'a>>(json: &serde_json::Value) {
+        let message: T = serde_json::from_str(&json.to_string()).unwrap();
+        let written = serde_json::to_value(message).unwrap();
+        for (name, value) in json.as_object().unwrap() {
+            assert_eq!(&written[name], value, "{name}");
+        }
     }
 }

@@ -22,6 +22,7 @@ use crate::controller::{ProposalOutcome, QuorumEvent, RaftClient};
 use crate::feed::observers::Observers;
 use crate::locks::lock;
 use crate::metrics::Metrics;
+use crate::observations::NodeObservations;
 use crate::rules::block_registration_on_divergence::BrokerLogPositions;
 use crate::rules::leader_soft_state::ElectionState;
 use crate::rules::mutation_quota::QuotaBuckets;
@@ -90,10 +91,11 @@ impl ControllerLoop {
             clock: Arc::clone(&clock),
             mutation_quotas: Arc::clone(&mutations),
         };
-        let loop_metrics = ControllerMetrics::new(Arc::default(), Arc::clone(&clock));
+        let loop_metrics =
+            ControllerMetrics::new(Arc::default(), Arc::default(), Arc::clone(&clock));
         (
             Self {
-                linger: AppendLinger::new(controller.settings().added().append_linger_ms),
+                linger: AppendLinger::new(controller.settings().append_linger_ms),
                 undecided_requests: VecDeque::new(),
                 controller,
                 clock,
@@ -120,8 +122,12 @@ impl ControllerLoop {
     }
 
     /// Sets where metrics are recorded.
-    pub fn with_metrics(mut self, metrics: Arc<Metrics>) -> Self {
-        self.loop_metrics = ControllerMetrics::new(metrics, Arc::clone(&self.clock));
+    pub fn with_metrics(
+        mut self,
+        metrics: Arc<Metrics>,
+        observations: Arc<NodeObservations>,
+    ) -> Self {
+        self.loop_metrics = ControllerMetrics::new(metrics, observations, Arc::clone(&self.clock));
         self
     }
 
@@ -263,12 +269,10 @@ impl ControllerLoop {
         let epoch = self.controller.ahead().map_or(0, |ahead| ahead.last_epoch());
         let followers = self.observers.rows_at(epoch, (self.clock.ticks(), self.clock.now()));
         let end_offsets = followers.iter().map(|row| (row.id, row.end_offset)).collect();
-        let supports_migration = self.raft_client.supports_quorum_transfer();
         self.step(ControllerEvent::BrokerLogs(BrokerLogPositions {
             diverged: diverged_brokers,
             agreeing: end_offsets,
             followers,
-            supports_handover: supports_migration,
         }));
     }
 

@@ -38,10 +38,14 @@ pub(super) struct ControllerMetrics {
 }
 
 impl ControllerMetrics {
-    pub(super) fn new(metrics: Arc<Metrics>, clock: Arc<dyn Clock>) -> Self {
+    pub(super) fn new(
+        metrics: Arc<Metrics>,
+        observations: Arc<NodeObservations>,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
         let leaderless_since = Some(clock.ticks());
         Self {
-            observations: Arc::clone(metrics.node_observations()),
+            observations,
             metrics,
             clock,
             in_flight_proposals: VecDeque::new(),
@@ -230,9 +234,11 @@ mod tests {
 
     #[test]
     fn heartbeat_metrics_track_only_registered_brokers() {
-        let loop_metrics = ControllerMetrics::new(Arc::default(), Arc::new(SystemClock::new()));
-        let tracked_ids =
-            || loop_metrics.metrics.heartbeats().into_keys().map(|id| id.0).collect::<Vec<_>>();
+        let loop_metrics =
+            ControllerMetrics::new(Arc::default(), Arc::default(), Arc::new(SystemClock::new()));
+        let tracked_ids = || {
+            loop_metrics.observations.heartbeats().into_keys().map(|id| id.0).collect::<Vec<_>>()
+        };
         let heartbeats =
             [1, 2, 3].map(|id| SeenHeartbeat { broker: BrokerId(id), epoch: 0, at: Ticks(0) });
         let mut image = Image::default();
@@ -252,7 +258,11 @@ mod tests {
     fn duplicate_registration_is_reported_with_both_addresses_unless_it_is_denied() {
         let image = TestCluster::new().with_brokers(1).image;
         let reported = |refusal| {
-            let loop_metrics = ControllerMetrics::new(Arc::default(), Arc::new(SystemClock::new()));
+            let loop_metrics = ControllerMetrics::new(
+                Arc::default(),
+                Arc::default(),
+                Arc::new(SystemClock::new()),
+            );
             let request = BrokerRegistrationRequest::default()
                 .with_broker_id(BrokerId(1))
                 .with_listeners(vec![Listener::default().with_host("second".into()).with_port(7)]);
@@ -272,7 +282,10 @@ mod tests {
                 offset: 0,
                 times,
             });
-            loop_metrics.metrics.refused_brokers(loop_metrics.clock.ticks().plus_ms(20_000))
+            loop_metrics
+                .observations
+                .refused_registrations
+                .current(loop_metrics.clock.ticks().plus_ms(20_000))
         };
         assert_eq!(reported(AclResource::Cluster.refusal()), []);
         let (_, reason) = reported(refusal::duplicate_broker_registration()).remove(0);

@@ -36,7 +36,6 @@ use crate::text_normalization;
 
 #[doc(hidden)]
 pub use super::kafka_request::KafkaRequest;
-pub use crate::released::request_functions::put_change;
 
 /// The private API that carries Kafka requests.
 pub const CALL_KEY: i16 = 20_100;
@@ -75,7 +74,7 @@ pub(crate) fn named_operation<O: Operation>(operation: &O) -> BTreeMap<&'static 
 }
 
 /// Encodes a `YaktRequest` or a [`named_operation`].
-pub(crate) fn encode_change(
+pub fn encode_change(
     cluster_id: &str,
     caller: &Caller,
     change: &impl Serialize,

@@ -3,7 +3,7 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::large_reads::LargeReadQueue;
@@ -23,38 +23,19 @@ use crate::rules::maintenance::stop_check::{StopCheck, StopReport, is_broker};
 const VOTERS_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Pause between two looks at the heartbeats.
 const BROKERS_POLL_INTERVAL: Duration = Duration::from_millis(100);
-const OLDER_LEADER: &str =
-    "it does not know --strict, or can neither check a stop nor enforce demotions";
+const OLDER_LEADER: &str = "it does not know --strict";
 
 static REPORT_QUEUE: LazyLock<LargeReadQueue> =
     LazyLock::new(|| LargeReadQueue::new("stop-checks"));
 
-/// A request with its options.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct MaintenanceOrder {
-    #[serde(flatten)]
-    pub(crate) request: MaintenanceRequest,
-    /// Whether a warning refuses the stop.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) is_strict: bool,
-}
-
-impl MaintenanceOrder {
-    /// Older leaders would ignore `is_strict`, and say yes.
-    fn name(&self) -> &'static str {
-        if self.is_strict { "StrictMaintenance" } else { "Maintenance" }
-    }
-}
-
-impl From<MaintenanceRequest> for MaintenanceOrder {
-    fn from(request: MaintenanceRequest) -> Self {
-        Self { request, is_strict: false }
-    }
+/// Older leaders would ignore `is_strict`, and say yes.
+fn operation_name(request: &MaintenanceRequest) -> &'static str {
+    if request.is_strict { "StrictMaintenance" } else { "Maintenance" }
 }
 
 /// A request with the action `CanStop`.
 #[derive(Serialize)]
-pub(crate) struct CanStop(pub(crate) MaintenanceOrder);
+pub(crate) struct CanStop(pub(crate) MaintenanceRequest);
 
 impl Operation for CanStop {
     type Report = StopReport;
@@ -63,17 +44,17 @@ impl Operation for CanStop {
     const OLDER_LEADER: &'static str = OLDER_LEADER;
 
     fn name(&self) -> &'static str {
-        self.0.name()
+        operation_name(&self.0)
     }
     fn permissions(&self) -> ClusterPermissions {
-        self.0.request.required_acls()
+        self.0.required_acls()
     }
     fn writes(&self) -> bool {
         false
     }
 
     async fn preview(run: &OperationRun<Self>) -> Result<(StopReport, ()), Refusal> {
-        let (report, _) = check_stop(run, |Self(order)| order).await?;
+        let (report, _) = check_stop(run, |Self(request)| request).await?;
         Ok((report.ok_or_else(refusal::internal)?, ()))
     }
 
@@ -84,7 +65,7 @@ impl Operation for CanStop {
 
 /// A request with any other action.
 #[derive(Serialize)]
-pub(crate) struct Demote(pub(crate) MaintenanceOrder);
+pub(crate) struct Demote(pub(crate) MaintenanceRequest);
 
 impl Operation for Demote {
     type Report = DemotionReport;
@@ -93,21 +74,21 @@ impl Operation for Demote {
     const OLDER_LEADER: &'static str = OLDER_LEADER;
 
     fn name(&self) -> &'static str {
-        self.0.name()
+        operation_name(&self.0)
     }
     fn permissions(&self) -> ClusterPermissions {
-        self.0.request.required_acls()
+        self.0.required_acls()
     }
     fn writes(&self) -> bool {
-        !self.0.request.is_dry_run && !self.0.request.is_read()
+        !self.0.is_dry_run && !self.0.is_read()
     }
 
     async fn preview(run: &OperationRun<Self>) -> Result<(DemotionReport, RequestMark), Refusal> {
-        let (stop_check, arrival) = check_stop(run, |Self(order)| order).await?;
+        let (stop_check, arrival) = check_stop(run, |Self(request)| request).await?;
         let can_stop = stop_check.as_ref().is_none_or(|check| check.can_stop);
-        let report = run.read(&REPORT_QUEUE, move |Self(order), view| match can_stop {
-            true => order.request.preview(view),
-            false => Ok(DemotionReport::of(view, &order.request.node_ids())),
+        let report = run.read(&REPORT_QUEUE, move |Self(request), view| match can_stop {
+            true => request.preview(view),
+            false => Ok(DemotionReport::of(view, &request.node_ids())),
         });
         Ok((DemotionReport { stop_check, ..report.await?? }, arrival))
     }
@@ -121,12 +102,11 @@ impl Operation for Demote {
         preview: DemotionReport,
         arrival: RequestMark,
     ) -> Result<DemotionReport, Refusal> {
-        let failed_check = run.decide(move |Self(order), ctx| {
-            order.request.change_demotions(ctx, arrival, order.is_strict)
-        });
+        let failed_check =
+            run.decide(move |Self(request), ctx| request.change_demotions(ctx, arrival));
         let stop_check = failed_check.await?.or(preview.stop_check);
-        let report = run.read(&REPORT_QUEUE, |Self(order), view| {
-            DemotionReport::of(view, &order.request.node_ids())
+        let report = run.read(&REPORT_QUEUE, |Self(request), view| {
+            DemotionReport::of(view, &request.node_ids())
         });
         Ok(DemotionReport { stop_check, ..report.await? })
     }
@@ -138,19 +118,19 @@ impl Operation for Demote {
 /// since, or have been stopped by the previous step of a rolling restart.
 async fn check_stop<O: Operation>(
     run: &OperationRun<O>,
-    order_of: fn(&O) -> &MaintenanceOrder,
+    request_of: fn(&O) -> &MaintenanceRequest,
 ) -> Result<(Option<StopReport>, RequestMark), Refusal> {
     let started_at = Instant::now();
     // This also waits until earlier writes are committed.
     let first_decision = run.decide(move |operation, ctx| {
-        let request = &order_of(operation).request;
+        let request = request_of(operation);
         request.check_nodes(ctx)?;
         let needs_brokers = request.needs_stop_check(ctx.image)
             && request.node_ids().iter().any(|id| is_broker(ctx.image, *id));
         Ok(Decision::answer((RequestMark::now(ctx), ctx.now, needs_brokers)))
     });
     let (arrival, began, needs_brokers) = first_decision.await?;
-    let nodes = order_of(&run.operation).request.node_ids();
+    let nodes = request_of(&run.operation).node_ids();
     let check = StopCheck { nodes: &nodes, unresponsive_brokers: &[], demoted_brokers: &[], began };
     let heartbeat = Duration::from_millis(run.router.settings.raft_heartbeat_ms);
     let mut published_state = run.router.published.clone();
@@ -166,8 +146,7 @@ async fn check_stop<O: Operation>(
         false => BrokerDoubts::new(),
     };
     let report = run.read(&REPORT_QUEUE, move |operation, view| {
-        let order = order_of(operation);
-        order.request.stop_report(view, &doubts, began, order.is_strict)
+        request_of(operation).stop_report(view, &doubts, began)
     });
     Ok((report.await?, arrival))
 }
@@ -186,5 +165,24 @@ async fn wait_for_brokers<O: Operation>(
             return Ok(doubts);
         }
         sleep(BROKERS_POLL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Requests travel between releases. These are from 0.7.0.
+    #[test]
+    fn requests_keep_their_json() {
+        let lenient = r#"{"nodes":[1],"action":"CanStop","is_dry_run":false,"is_command":true}"#;
+        let strict = lenient.replace('}', r#","is_strict":true}"#);
+        for (json, name) in [(lenient, "Maintenance"), (&strict, "StrictMaintenance")] {
+            let operation = CanStop(serde_json::from_str(json).unwrap());
+            assert_eq!(
+                (operation.name(), &*serde_json::to_string(&operation).unwrap()),
+                (name, json)
+            );
+        }
     }
 }

@@ -27,7 +27,6 @@ use crate::locks::lock;
 use crate::refusal::{self, Refusal};
 use crate::rules::health::FailedLogDirs;
 use crate::rules::maintenance::broker_reliability::{BrokerDoubts, RequestMark, broker_doubts};
-use crate::rules::maintenance::demotions::DEMOTION_FEATURE;
 use crate::rules::maintenance::protected_replicas::DeferredRemovals;
 use crate::rules::moves::intent::{MoveIntent, stored_epochs};
 use crate::rules::moves::report::{MoveState, MovesReport};
@@ -36,8 +35,7 @@ use crate::rules::moves::scheduler::MoveScheduler;
 use crate::rules::moves::sizes::ReplicaSizes;
 use crate::rules::moves::summary::{MoveSummary, OperationKind};
 use crate::rules::moves::{MoveContext, throttles};
-use crate::rules::policy::voters_without_feature;
-use crate::rules::{Caller, Decision, DecisionContext, ReadContext};
+use crate::rules::{Caller, Decision, DecisionContext};
 use crate::settings::Settings;
 use crate::time_and_random::Clock;
 
@@ -378,7 +376,6 @@ impl Operation for MovesRequest {
             let report = report.unwrap_or_else(|| report_before_first_round(&state.image));
             return Ok((MovesOutcome { report, refusal: None }, None));
         }
-        check_voter_releases(&view(&state, &controller.settings, &run.caller, 0), &request.action)?;
         let (is_start, intent) = (request.action.begins_operation(), request.intent(&state.image)?);
         let sizes = service.replica_sizes_if_needed(&intent, &state.image, is_start).await;
         let guard = Arc::clone(&service.scheduler).lock_owned().await;
@@ -454,22 +451,6 @@ pub(super) fn not_leader_refusal(state: &PublishedState) -> Refusal {
     }
 }
 
-/// Refuses the operations that older releases do not know, until all voters are upgraded: as the leader, such a release
-/// would delete the pause and the throttle. They came with the release that has demotion.
-fn check_voter_releases(view: &ReadContext<'_>, action: &MovesAction) -> Result<(), Refusal> {
-    let is_new = matches!(
-        action,
-        MovesAction::ChangeReplicationFactor { .. } | MovesAction::LimitedRebalance { .. }
-    );
-    match voters_without_feature(view, DEMOTION_FEATURE).filter(|ids| is_new && !ids.is_empty()) {
-        None => Ok(()),
-        Some(ids) => Err(refusal::invalid_request(format!(
-            "Not all controllers have registered with a release that knows this operation. Start or upgrade: {}.",
-            listed(ids.into_iter())
-        ))),
-    }
-}
-
 fn report_before_first_round(image: &Image) -> MovesReport {
     let intent = MoveIntent::of(image);
     let (throttle, last_summary) = (throttles::rate(image, &intent), MoveSummary::of(image));
@@ -487,57 +468,5 @@ fn report_before_first_round(image: &Image) -> MovesReport {
             .collect(),
         is_rebalancing: intent.rebalance.is_some(),
         ..report
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::ids::{BrokerId, Voter};
-    use crate::records::{ControllerFeature, RegisterControllerRecord};
-    use crate::rules::test_cluster::TestCluster;
-
-    #[test]
-    fn new_operations_need_all_voters_upgraded() {
-        let mut cluster = TestCluster::new().with_brokers(1);
-        let local_voter = cluster.quorum.voters[0].clone();
-        cluster.quorum.voters =
-            vec![local_voter.clone(), Voter { id: BrokerId(7), ..local_voter }].into();
-        let actions = [
-            MovesAction::ChangeReplicationFactor {
-                topics: vec!["a".to_owned()],
-                factor: 2,
-                allows_fewer_racks: false,
-                is_forced: true,
-            },
-            MovesAction::LimitedRebalance {
-                topics: vec![],
-                excluded: vec![],
-                is_leaders_only: true,
-            },
-            MovesAction::CancelRebalance,
-        ];
-        let mut refusal_reasons = |feature: &str| {
-            let features =
-                vec![ControllerFeature { name: feature.to_owned(), ..Default::default() }];
-            let controller_id = BrokerId(7);
-            cluster.write_records([RegisterControllerRecord {
-                controller_id,
-                features,
-                ..Default::default()
-            }]);
-            let view = cluster.decision_context(0).view;
-            actions
-                .each_ref()
-                .map(|action| Some(check_voter_releases(&view, action).err()?.text.into_owned()))
-        };
-        let reason = "Not all controllers have registered with a release that knows this operation. \
-                      Start or upgrade: 7.";
-        let expected_reason = Some(reason.to_owned());
-        assert_eq!(
-            refusal_reasons("metadata.version"),
-            [expected_reason.clone(), expected_reason, None]
-        );
-        assert_eq!(refusal_reasons(DEMOTION_FEATURE), [None, None, None]);
     }
 }

@@ -19,13 +19,13 @@ use super::forwarded_request_codec::{encode_report, encode_result};
 use super::large_reads::LargeReadQueue;
 use super::leader_router::LeaderRouter;
 use super::mailbox::Mailbox;
-use super::maintenance_command::{CanStop, Demote, MaintenanceOrder};
+use super::maintenance_command::{CanStop, Demote};
 use super::marked_partitions_command::FindMarkedPartitions;
 use super::move_service::leader_state;
 use super::read_context::view;
 use crate::api::yakt_only::required_acls::{ClusterPermissions, check_cluster_permissions};
 use crate::api::yakt_only::{
-    MaintenanceAction, MovesRequest, PolicyRequest, YaktRequest, YaktResponse,
+    MaintenanceAction, MaintenanceRequest, MovesRequest, PolicyRequest, YaktRequest, YaktResponse,
 };
 use crate::api::{AnyResponse, AnyWriteRequest};
 use crate::ids::Offset;
@@ -93,7 +93,7 @@ pub(super) enum AnyOperation {
     Elect(ElectRequest),
     FindMarkedPartitions(FindMarkedPartitions),
     #[serde(alias = "StrictMaintenance")]
-    Maintenance(MaintenanceOrder),
+    Maintenance(MaintenanceRequest),
 }
 
 impl AnyOperation {
@@ -115,10 +115,12 @@ impl AnyOperation {
             Self::FindMarkedPartitions(request) => {
                 run_operation(request, router, caller, source).await
             }
-            Self::Maintenance(order) if order.request.action == MaintenanceAction::CanStop => {
-                run_operation(CanStop(order), router, caller, source).await
+            Self::Maintenance(request) if request.action == MaintenanceAction::CanStop => {
+                run_operation(CanStop(request), router, caller, source).await
             }
-            Self::Maintenance(order) => run_operation(Demote(order), router, caller, source).await,
+            Self::Maintenance(request) => {
+                run_operation(Demote(request), router, caller, source).await
+            }
         }
     }
 }

@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use crate::controller::{BackgroundTask, ChangeSource, Proposal, ProposalOutcome, RecordOrigin};
-use crate::describe::{PreviousState, ResourceNames, describe_changes_by};
+use crate::describe::{PreviousState, ResourceNames, describe_changes};
 use crate::ids::{ApiKey, BrokerId, Epoch, Millis, Offset};
 use crate::image::Image;
+use crate::records::Record;
 use crate::records::batch::Batch;
-use crate::records::current::MetadataRecord;
 use crate::rules::derive_scram_keys::ScramHash;
 use crate::settings::sasl::Mechanism;
 use crate::settings::{ANONYMOUS, Settings};
@@ -58,27 +58,27 @@ pub(super) fn log_became_follower(epoch: Epoch, leader: Option<BrokerId>) {
 }
 
 /// Logs state changes of brokers, and unregistered controllers.
-pub(super) fn log_broker_changes(records: &[MetadataRecord], source: ChangeSource) {
+pub(super) fn log_broker_changes(records: &[Record], source: ChangeSource) {
     for record in records {
         match record {
-            MetadataRecord::RegisterBroker(record) => {
+            Record::RegisterBroker(record) => {
                 tracing::info!(
                     epoch = record.broker_epoch,
                     "broker {} is registered",
                     record.broker_id.0
                 );
             }
-            MetadataRecord::UnregisterBroker(record) => {
+            Record::UnregisterBroker(record) => {
                 tracing::info!(
                     epoch = record.broker_epoch,
                     "broker {} is unregistered",
                     record.broker_id.0
                 );
             }
-            MetadataRecord::UnregisterController(record) => {
+            Record::UnregisterController(record) => {
                 tracing::info!("controller {} is unregistered", record.controller_id.0);
             }
-            MetadataRecord::BrokerRegistrationChange(record) => {
+            Record::BrokerRegistrationChange(record) => {
                 let broker = record.broker_id.0;
                 let epoch = record.broker_epoch;
                 match record.fenced {
@@ -107,7 +107,7 @@ fn fence_reason(source: ChangeSource) -> &'static str {
 }
 
 /// Warns of a user whose password is changed or removed while controllers still have the old one in their configuration.
-pub(super) fn warn_outdated_passwords(records: &[MetadataRecord], settings: &Settings) {
+pub(super) fn warn_outdated_passwords(records: &[Record], settings: &Settings) {
     for key in records.iter().filter_map(|record| outdated_password_key(record, settings)) {
         tracing::warn!(
             "the committed password of the user in {key} changes. Controllers still log in to each other with the one in that key, \
@@ -117,12 +117,10 @@ pub(super) fn warn_outdated_passwords(records: &[MetadataRecord], settings: &Set
 }
 
 /// The key that has another password of this user than the record.
-fn outdated_password_key(record: &MetadataRecord, settings: &Settings) -> Option<String> {
+fn outdated_password_key(record: &Record, settings: &Settings) -> Option<String> {
     let (name, mechanism, credential) = match record {
-        MetadataRecord::UserScramCredential(record) => {
-            (&record.name, record.mechanism, Some(record))
-        }
-        MetadataRecord::RemoveUserScramCredential(record) => (&record.name, record.mechanism, None),
+        Record::UserScramCredential(record) => (&record.name, record.mechanism, Some(record)),
+        Record::RemoveUserScramCredential(record) => (&record.name, record.mechanism, None),
         _ => return None,
     };
     let hash = ScramHash::from_code(mechanism)?;
@@ -243,7 +241,7 @@ impl BatchLogLine {
     /// One line for each origin, with its changes in the words of `yakt tail`.
     fn lines_with_changes(&self) -> Option<Vec<String>> {
         let (batch, image_before) = self.batch_and_image.as_ref()?;
-        let records = batch.decode_records().ok()?;
+        let records = batch.decode().ok()?;
         let names = ResourceNames::new(image_before.clone());
         let mut previous_state = PreviousState::new(image_before);
         let mut lines = Vec::new();
@@ -254,7 +252,7 @@ impl BatchLogLine {
             (origin_records, remaining_records) =
                 remaining_records.split_at_checked(*count as usize)?;
             let since_offset = if origin.source == ChangeSource::Http { first_offset } else { 0 };
-            let changes = describe_changes_by(
+            let changes = describe_changes(
                 super::change_author(origin),
                 since_offset,
                 origin_records,

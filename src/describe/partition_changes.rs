@@ -6,7 +6,7 @@ use super::ChangeDescriber;
 use super::change_group::ChangeGroup;
 use crate::ids::{BrokerId, NO_BROKER};
 use crate::image::Partition;
-use crate::records::current::PartitionChangeRecord;
+use crate::records::PartitionChangeRecord;
 
 /// What stands in place of a leader where there is none.
 pub(super) const NO_LEADER: &str = "no broker";

@@ -6,7 +6,7 @@ use rustc_hash::FxHashMap;
 
 use crate::ids::{ConfigResource, PartitionIndex, TopicId};
 use crate::image::{Image, Partition, QuotaEntity};
-use crate::records::current::PartitionChangeRecord;
+use crate::records::PartitionChangeRecord;
 
 /// The state before a batch, with the changes of those of its records that were described already. That is cheaper than
 /// applying them to a copy of the image.

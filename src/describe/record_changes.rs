@@ -6,9 +6,9 @@ use super::resource_name_format::{config_key, id, mechanism, quota_key, resource
 use crate::features::{self, METADATA_VERSION};
 use crate::ids::{BrokerId, ConfigKind, ConfigResource};
 use crate::image::QuotaEntity;
-use crate::records::current::{
+use crate::records::{
     AccessControlEntryRecord, BrokerRegistrationChangeRecord, ClientQuotaRecord, ConfigRecord,
-    FeatureLevelRecord, MetadataRecord, PartitionRecord, RegisterBrokerRecord, RemoveTopicRecord,
+    FeatureLevelRecord, PartitionRecord, Record, RegisterBrokerRecord, RemoveTopicRecord,
     TopicRecord,
 };
 use crate::rules::acls;
@@ -22,77 +22,70 @@ const DOWN: &str = "down (fenced)";
 const UP: &str = "up";
 
 impl ChangeDescriber<'_, '_> {
-    pub(super) fn add_record(&mut self, record: &MetadataRecord) {
+    pub(super) fn add_record(&mut self, record: &Record) {
         match record {
-            MetadataRecord::Topic(topic) => self.add_topic(topic),
-            MetadataRecord::RemoveTopic(removal) => self.add_topic_removal(removal),
-            MetadataRecord::Partition(partition) => self.add_partition(partition),
-            MetadataRecord::PartitionChange(change) => self.add_partition_change(change),
-            MetadataRecord::ClearElr(clear_elr) => {
+            Record::Topic(topic) => self.add_topic(topic),
+            Record::RemoveTopic(removal) => self.add_topic_removal(removal),
+            Record::Partition(partition) => self.add_partition(partition),
+            Record::PartitionChange(change) => self.add_partition_change(change),
+            Record::ClearElr(clear_elr) => {
                 let text = "eligible leader replicas are cleared".to_owned();
                 self.set_text("partition.elr", &clear_elr.topic_name, text);
             }
-            MetadataRecord::Config(config) => self.add_config_record(config),
-            MetadataRecord::RegisterBroker(registration) => self.add_registration(registration),
-            MetadataRecord::UnregisterBroker(removal) => {
+            Record::Config(config) => self.add_config_record(config),
+            Record::RegisterBroker(registration) => self.add_registration(registration),
+            Record::UnregisterBroker(removal) => {
                 self.add_broker_state("broker.remove", removal.broker_id, "removed")
             }
-            MetadataRecord::FenceBroker(fence) => {
-                self.add_broker_state("broker.fence", fence.id, DOWN)
-            }
-            MetadataRecord::UnfenceBroker(unfence) => {
+            Record::FenceBroker(fence) => self.add_broker_state("broker.fence", fence.id, DOWN),
+            Record::UnfenceBroker(unfence) => {
                 self.add_broker_state("broker.unfence", unfence.id, UP)
             }
-            MetadataRecord::BrokerRegistrationChange(change) => {
-                self.add_registration_change(change)
-            }
-            MetadataRecord::RegisterController(registration) => self.add_controller_state(
+            Record::BrokerRegistrationChange(change) => self.add_registration_change(change),
+            Record::RegisterController(registration) => self.add_controller_state(
                 "controller.register",
                 registration.controller_id,
                 "started",
             ),
-            MetadataRecord::UnregisterController(removal) => {
+            Record::UnregisterController(removal) => {
                 self.add_controller_state("controller.remove", removal.controller_id, "is removed")
             }
-            MetadataRecord::AccessControlEntry(entry) => self.add_acl("acl.add", entry),
-            MetadataRecord::RemoveAccessControlEntry(removal) => match self
-                .names
-                .acl_entry(removal.id)
-            {
+            Record::AccessControlEntry(entry) => self.add_acl("acl.add", entry),
+            Record::RemoveAccessControlEntry(removal) => match self.names.acl_entry(removal.id) {
                 Some(entry) => self.add_acl("acl.remove", entry),
                 None => {
                     self.set_text("acl.remove", &id(removal.id), "an ACL was deleted".to_owned())
                 }
             },
-            MetadataRecord::ClientQuota(quota) => self.add_quota_record(quota),
-            MetadataRecord::UserScramCredential(credential) => self.add_credential(
+            Record::ClientQuota(quota) => self.add_quota_record(quota),
+            Record::UserScramCredential(credential) => self.add_credential(
                 "credential.set",
                 &credential.name,
                 credential.mechanism,
                 "a new",
             ),
-            MetadataRecord::RemoveUserScramCredential(removal) => {
+            Record::RemoveUserScramCredential(removal) => {
                 self.add_credential("credential.remove", &removal.name, removal.mechanism, "no")
             }
-            MetadataRecord::DelegationToken(token) => {
+            Record::DelegationToken(token) => {
                 let text = format!("a delegation token of {}", token.owner);
                 self.set_text("token.set", &token.token_id, text);
             }
-            MetadataRecord::RemoveDelegationToken(removal) => {
+            Record::RemoveDelegationToken(removal) => {
                 let text = "a delegation token was deleted".to_owned();
                 self.set_text("token.remove", &removal.token_id, text);
             }
-            MetadataRecord::FeatureLevel(feature) => self.add_feature_level(feature),
-            MetadataRecord::ProducerIds(block) => {
+            Record::FeatureLevel(feature) => self.add_feature_level(feature),
+            Record::ProducerIds(block) => {
                 let broker = block.broker_id.0;
                 let text = format!("broker {broker} got producer ids");
                 self.set_text("producer_ids.allocate", &broker.to_string(), text);
             }
-            MetadataRecord::NoOp(_)
-            | MetadataRecord::ZkMigrationState(_)
-            | MetadataRecord::BeginTransaction(_)
-            | MetadataRecord::EndTransaction(_)
-            | MetadataRecord::AbortTransaction(_) => {}
+            Record::NoOp(_)
+            | Record::ZkMigrationState(_)
+            | Record::BeginTransaction(_)
+            | Record::EndTransaction(_)
+            | Record::AbortTransaction(_) => {}
         }
     }
 

@@ -14,8 +14,8 @@ use super::resource_name_format::id;
 use crate::ids::{Offset, TopicId, Uuid};
 use crate::image::{ChangedObject, DeletedObject, Image, ObjectKinds};
 use crate::records::batch::Batch;
-use crate::records::current::{
-    AccessControlEntryRecord, MetadataRecord, RemoveAccessControlEntryRecord, RemoveTopicRecord,
+use crate::records::{
+    AccessControlEntryRecord, Record, RemoveAccessControlEntryRecord, RemoveTopicRecord,
     TopicRecord,
 };
 
@@ -31,12 +31,12 @@ pub(crate) enum ObjectId {
 
 impl ObjectId {
     /// The object whose name the description of this record needs.
-    pub(crate) fn referenced_by(record: &MetadataRecord) -> Option<Self> {
+    pub(crate) fn referenced_by(record: &Record) -> Option<Self> {
         match record {
-            MetadataRecord::Partition(partition) => Some(Self::Topic(partition.topic_id)),
-            MetadataRecord::PartitionChange(change) => Some(Self::Topic(change.topic_id)),
-            MetadataRecord::RemoveTopic(removal) => Some(Self::Topic(removal.topic_id)),
-            MetadataRecord::RemoveAccessControlEntry(removal) => Some(Self::Acl(removal.id)),
+            Record::Partition(partition) => Some(Self::Topic(partition.topic_id)),
+            Record::PartitionChange(change) => Some(Self::Topic(change.topic_id)),
+            Record::RemoveTopic(removal) => Some(Self::Topic(removal.topic_id)),
+            Record::RemoveAccessControlEntry(removal) => Some(Self::Acl(removal.id)),
             _ => None,
         }
     }
@@ -54,10 +54,10 @@ impl ObjectName {
     pub(crate) fn created_in(batch: &Batch) -> Result<Vec<(ObjectId, Self)>> {
         let records = batch.decode_types(&[TopicRecord::KEY, AccessControlEntryRecord::KEY])?;
         let creation = |record| match record {
-            MetadataRecord::Topic(topic) => {
+            Record::Topic(topic) => {
                 Some((ObjectId::Topic(topic.topic_id), Self::Topic(topic.name.into())))
             }
-            MetadataRecord::AccessControlEntry(entry) => {
+            Record::AccessControlEntry(entry) => {
                 Some((ObjectId::Acl(entry.id), Self::Acl(entry.into())))
             }
             _ => None,
@@ -189,7 +189,7 @@ pub(crate) trait NameSource {
     fn names_for(
         &self,
         batch: &Batch,
-        records: &[MetadataRecord],
+        records: &[Record],
         image_before: Option<&Image>,
     ) -> Result<(Cow<'_, ResourceNames>, bool)> {
         let names = self.newest_names();

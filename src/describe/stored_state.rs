@@ -225,7 +225,7 @@ fn summary_phrase(summary: &MoveSummary) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::describe::{PreviousState, ResourceNames, describe_changes_by, diff_states};
+    use crate::describe::{PreviousState, ResourceNames, describe_changes, diff_states};
     use crate::ids::{ConfigKind, ConfigResource};
     use crate::records::{ConfigRecord, Record};
     use crate::rules::stored_features::OWN_RESOURCE;
@@ -244,8 +244,8 @@ mod tests {
     fn write(cluster: &mut TestCluster, author: ChangeAuthor, records: Vec<Record>) -> String {
         let image = cluster.image.clone();
         let (names, mut state) = (ResourceNames::new(image.clone()), PreviousState::new(&image));
-        let logged: Vec<_> = records.iter().map(|record| record.to_current()).collect();
-        let changes = describe_changes_by(author, 0, &logged, &names, Some(&mut state));
+        let logged: Vec<_> = records.clone();
+        let changes = describe_changes(author, 0, &logged, &names, Some(&mut state));
         cluster.write_records(records);
         let text = |change: &ChangeDescription| match is_bookkeeping(change, author) {
             true => format!("[{}]", change.text),

@@ -9,8 +9,13 @@ use crate::records::{
 use crate::rules::test_cluster::{TestCluster, topic_id};
 
 fn description_tuples(image: &Image, records: &[Record]) -> Vec<(&'static str, String, String)> {
-    let descriptions =
-        describe_records(image.end_offset(), records, &ResourceNames::new(image.clone()));
+    let descriptions = describe_changes(
+        ChangeAuthor::Other,
+        image.end_offset(),
+        records,
+        &ResourceNames::new(image.clone()),
+        None,
+    );
     descriptions.into_iter().map(|change| (change.action, change.key, change.text)).collect()
 }
 
@@ -69,7 +74,7 @@ fn deleted_keys_of_a_deleted_topic_are_no_change_of_their_own() {
     ];
     let names = ResourceNames::new(fixture.image.clone());
     for mut state in [None, Some(PreviousState::new(&fixture.image))] {
-        let changes = describe_changes(0, &records, &names, state.as_mut());
+        let changes = describe_changes(ChangeAuthor::Other, 0, &records, &names, state.as_mut());
         let actions: Vec<_> = changes.iter().map(|change| (change.action, &*change.key)).collect();
         assert_eq!(
             actions,
@@ -166,7 +171,7 @@ fn reregistration_reports_current_broker_state() {
 fn texts_with_old_values(image: &Image, records: &[Record]) -> Vec<String> {
     let names = ResourceNames::new(image.clone());
     let mut previous_state = PreviousState::new(image);
-    describe_changes(0, records, &names, Some(&mut previous_state))
+    describe_changes(ChangeAuthor::Other, 0, records, &names, Some(&mut previous_state))
         .into_iter()
         .map(|change| change.text)
         .collect()

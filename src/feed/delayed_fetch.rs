@@ -102,11 +102,14 @@ impl FetchServer {
         let mut published_state = self.published_state.clone();
         loop {
             let state = Arc::clone(&published_state.borrow_and_update());
-            let (decision, error) = self.decide_and_record(request, &state, version, listener);
+            let decision = self.decide_and_record(request, &state, version, listener);
+            let error = decision.error();
             let (timeout_response, wait_ms) = match decision {
                 FetchDecision::Close => return None,
                 FetchDecision::AwaitNewLeader(wait_ms) => (None, wait_ms),
-                FetchDecision::Answer(response) => return Some((response, error)),
+                FetchDecision::Answer(response) | FetchDecision::Refuse(response, 0, _) => {
+                    return Some((response, error));
+                }
                 FetchDecision::Records {
                     mut response,
                     offset,
@@ -126,6 +129,7 @@ impl FetchServer {
                 FetchDecision::Park(response, wait_ms)
                 | FetchDecision::Hold(response, wait_ms)
                 | FetchDecision::AwaitSnapshot(response, wait_ms, _)
+                | FetchDecision::Refuse(response, wait_ms, _)
                 | FetchDecision::Ahead(response, wait_ms, _) => (Some(response), wait_ms),
             };
             if !self
@@ -144,7 +148,7 @@ impl FetchServer {
         published_state: &PublishedState,
         version: i16,
         listener: &str,
-    ) -> (fetch::FetchDecision, Option<FetchError>) {
+    ) -> fetch::FetchDecision {
         use fetch::FetchDecision;
         let epoch = published_state.quorum.epoch;
         let replica = fetch::replica(request, version);
@@ -154,8 +158,8 @@ impl FetchServer {
         ctx.trust = diverged_brokers.status(replica);
         ctx.awaited_snapshot_end =
             published_state.awaited_snapshots.awaited_end_offset(replica.0, ctx.now);
-        let (decision, error) =
-            fetch::decide_fetch(request, published_state, &ctx, self.copied_log_end);
+        let decision = fetch::decide_fetch(request, published_state, &ctx, self.copied_log_end);
+        let error = decision.error();
         let is_broker = || published_state.image.broker(replica.0).is_some();
         if error.is_none() && !published_state.quorum.leads() && is_broker() {
             self.searching_brokers().insert(replica.0);
@@ -166,7 +170,7 @@ impl FetchServer {
         }
         let partition = request.topics.first().and_then(|topic| topic.partitions.first());
         let Some(partition) = partition.filter(|_| replica.0.0 >= 0) else {
-            return (decision, error);
+            return decision;
         };
         match &decision {
             FetchDecision::Records { .. } | FetchDecision::Park(..) => {
@@ -199,10 +203,11 @@ impl FetchServer {
             }
             FetchDecision::Answer(_)
             | FetchDecision::Hold(..)
+            | FetchDecision::Refuse(..)
             | FetchDecision::AwaitNewLeader(_)
             | FetchDecision::Close => {}
         }
-        (decision, error)
+        decision
     }
 
     /// Answers a FetchSnapshot, and adds the error if the response refuses the sender. `None` closes the connection.
@@ -218,10 +223,13 @@ impl FetchServer {
         loop {
             let state = Arc::clone(&published_state.borrow_and_update());
             let ctx = self.fetch_context(version, listener);
-            let (decision, error) = fetch_snapshot::decide_snapshot_fetch(request, &state, &ctx);
+            let decision = fetch_snapshot::decide_snapshot_fetch(request, &state, &ctx);
             let (timeout_response, wait_ms) = match decision {
                 FetchSnapshotDecision::Close => return None,
-                FetchSnapshotDecision::Answer(response) => return Some((response, error)),
+                FetchSnapshotDecision::Answer(response) => return Some((response, None)),
+                FetchSnapshotDecision::Refuse(response, error) => {
+                    return Some((response, Some(error)));
+                }
                 FetchSnapshotDecision::Piece { response, snapshot, position, bytes_max } => {
                     snapshot.touch(ctx.now);
                     let broker = request.replica_id;
@@ -233,7 +241,7 @@ impl FetchServer {
                         continue;
                     }
                     let chunk = chunk.inspect_err(log_error).ok()?;
-                    return Some((fetch_snapshot::with_piece(response, chunk), error));
+                    return Some((fetch_snapshot::with_piece(response, chunk), None));
                 }
                 FetchSnapshotDecision::Hold(response, wait_ms) => (response, wait_ms),
             };
@@ -241,7 +249,7 @@ impl FetchServer {
                 .wait_for_state_change(&mut published_state, started_at.plus_ms(wait_ms))
                 .await?
             {
-                return Some((timeout_response?, error));
+                return Some((timeout_response?, None));
             }
         }
     }

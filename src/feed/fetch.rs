@@ -36,8 +36,6 @@ use crate::ids::{BrokerId, Epoch, METADATA_TOPIC_ID, Offset, Uuid};
 use crate::text_normalization;
 use crate::time_and_random::Ticks;
 
-pub use crate::released::request_functions::fetch_decision as decide;
-
 /// Most bytes of records in an ordinary response beyond its first batch. Brokers ask for 1 MiB, older ones for 8. Only a few
 /// of those get more at a time, so that a thousand brokers that start together need an eighth of the memory.
 pub const FETCH_BYTES_MAX: usize = 1024 * 1024;
@@ -121,12 +119,21 @@ pub enum FetchDecision {
     AwaitNewLeader(i64),
     /// Close the connection, so that the broker finds another controller.
     Close,
+    /// The sender is refused for good: wait this many milliseconds (possibly 0), then respond.
+    Refuse(FetchResponse, i64, FetchError),
+}
+
+impl FetchDecision {
+    /// The error, if the sender is refused.
+    pub(super) fn error(&self) -> Option<FetchError> {
+        if let Self::Refuse(_, _, error) = self { Some(*error) } else { None }
+    }
 }
 
 /// Why a Fetch or FetchSnapshot is refused for good. Errors about leadership, epochs and snapshots are not among
 /// these: brokers recover from them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FetchError {
+pub enum FetchError {
     /// The request names another cluster.
     OtherCluster,
     /// No replica sends such a request.
@@ -153,14 +160,14 @@ pub fn replica(request: &FetchRequest, version: i16) -> (BrokerId, Uuid) {
     (id, partition.map_or(Uuid::nil(), |partition| partition.replica_directory_id))
 }
 
-/// The decision, and the error if its response refuses the sender. `copied_log_end.rs` describes the last argument.
-pub(crate) fn decide_fetch(
+/// Decides a request on this state. `copied_log_end` is where the log that was copied from Kafka's controllers ends.
+pub fn decide_fetch(
     request: &FetchRequest,
     published_state: &PublishedState,
     ctx: &FetchContext<'_>,
     copied_log_end: Option<EpochEnd>,
-) -> (FetchDecision, Option<FetchError>) {
-    let refuse = |error| (FetchDecision::Answer(top_level_error(error)), Some(error));
+) -> FetchDecision {
+    let refuse = |error| FetchDecision::Refuse(top_level_error(error), 0, error);
     if request
         .cluster_id
         .as_ref()
@@ -180,10 +187,7 @@ pub(crate) fn decide_fetch(
         || partition.last_fetched_epoch > partition.current_leader_epoch
     {
         let error = FetchError::InvalidRequest;
-        return (
-            FetchDecision::Answer(responses.error_response(error.response_error())),
-            Some(error),
-        );
+        return FetchDecision::Refuse(responses.error_response(error.response_error()), 0, error);
     }
     let wait_ms = i64::from(request.max_wait_ms).min(WAIT_MS_MAX);
     // A broker ends its process if a response names a leader with its own id, so no response may do so. It
@@ -192,9 +196,9 @@ pub(crate) fn decide_fetch(
         || published_state.quorum.leader == Some(requester)
     {
         let error = FetchError::ControllerId;
-        return (FetchDecision::Hold(top_level_error(error), wait_ms.min(HOLD_MS)), Some(error));
+        return FetchDecision::Refuse(top_level_error(error), wait_ms.min(HOLD_MS), error);
     }
-    (decide_fetch_by_position(request, partition, responses, wait_ms, copied_log_end), None)
+    decide_fetch_by_position(request, partition, responses, wait_ms, copied_log_end)
 }
 
 /// Decides a well-formed request by the epoch and the log position of its sender.

@@ -24,8 +24,6 @@ use super::snapshot_file::{Snapshot, SnapshotId};
 use crate::ids::METADATA_TOPIC;
 use crate::text_normalization;
 
-pub use crate::released::request_functions::fetch_snapshot_decision as decide;
-
 /// The decision about a FetchSnapshot.
 #[derive(Clone, Debug)]
 pub enum FetchSnapshotDecision {
@@ -47,15 +45,17 @@ pub enum FetchSnapshotDecision {
     Hold(Option<FetchSnapshotResponse>, i64),
     /// Close the connection, so that the broker finds another controller.
     Close,
+    /// The sender is refused for good.
+    Refuse(FetchSnapshotResponse, FetchError),
 }
 
-/// The decision, and the error if its response refuses the sender.
-pub(crate) fn decide_snapshot_fetch(
+/// Decides a request on this state.
+pub fn decide_snapshot_fetch(
     request: &FetchSnapshotRequest,
     published_state: &PublishedState,
     ctx: &FetchContext<'_>,
-) -> (FetchSnapshotDecision, Option<FetchError>) {
-    let refuse = |error| (FetchSnapshotDecision::Answer(top_level_error(error)), Some(error));
+) -> FetchSnapshotDecision {
+    let refuse = |error| FetchSnapshotDecision::Refuse(top_level_error(error), error);
     if request
         .cluster_id
         .as_ref()
@@ -67,12 +67,9 @@ pub(crate) fn decide_snapshot_fetch(
         return refuse(FetchError::InvalidRequest);
     };
     let published_state = &*state_for_sender(published_state, request.replica_id);
-    (
-        decide_chunk(
-            request,
-            FetchSnapshotResponses { published_state, ctx, topic, requested_partition },
-        ),
-        None,
+    decide_chunk(
+        request,
+        FetchSnapshotResponses { published_state, ctx, topic, requested_partition },
     )
 }
 

@@ -20,16 +20,14 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use anyhow::{Context, anyhow, bail, ensure};
 use bytes::{Bytes, BytesMut};
 
-pub use crate::released::record_functions::write_snapshot as write;
-
 pub(crate) use self::block_checksums::BLOCK_BYTES;
 use self::block_checksums::BlockChecksums;
 use super::deletable_file::DeletableFile;
 use crate::ids::{Epoch, Millis, Offset, Voter};
 use crate::image::{Image, SnapshotLoader};
+use crate::records::Record;
 use crate::records::batch::{Batch, BatchBuilder, HEADER_BYTES};
 use crate::records::control::{ControlRecord, snapshot_head};
-use crate::records::current::MetadataRecord;
 use crate::time_and_random::Ticks;
 
 /// Most records in one batch of a snapshot. It limits the memory for reading and writing.
@@ -118,12 +116,12 @@ pub struct FileChecksum {
 /// Writes a snapshot file and syncs it. `path` is usually a temporary name; the caller renames the file and
 /// syncs its directory. Blocks. An existing file is an error.
 /// Returns the checksums for [`Snapshot::set_block_checksums`].
-pub(crate) fn write_with_checksums(
+pub fn write(
     path: &Path,
     id: SnapshotId,
     header: &SnapshotHeader,
     metadata_version: i16,
-    records: impl IntoIterator<Item = MetadataRecord>,
+    records: impl IntoIterator<Item = Record>,
 ) -> anyhow::Result<BlockChecksums> {
     let context = || format!("writing the snapshot {}", path.display());
     let file = File::create_new(path).with_context(context)?;
@@ -344,20 +342,17 @@ struct SnapshotWriter<'a> {
 }
 
 impl SnapshotWriter<'_> {
-    fn write_records(
-        &mut self,
-        records: impl IntoIterator<Item = MetadataRecord>,
-    ) -> anyhow::Result<()> {
+    fn write_records(&mut self, records: impl IntoIterator<Item = Record>) -> anyhow::Result<()> {
         self.write_control_records(&self.header.records())?;
         let mut batch = self.new_batch();
         for record in records {
             // The batch can reach its limit of bytes before that of records. An empty batch always takes one
             // record.
-            if let Err(error) = batch.push_record(&record, self.metadata_version) {
+            if let Err(error) = batch.push(&record, self.metadata_version) {
                 ensure!(!batch.is_empty(), error);
                 self.write_batch(batch.finish()?)?;
                 batch = self.new_batch();
-                batch.push_record(&record, self.metadata_version)?;
+                batch.push(&record, self.metadata_version)?;
             }
             if batch.record_count() == RECORDS_PER_BATCH_MAX {
                 self.write_batch(batch.finish()?)?;

@@ -78,10 +78,7 @@ fn read_checkpoint(path: &Path) -> anyhow::Result<Option<(Vec<Record>, Vec<Voter
     let mut voters = Vec::new();
     let exists = read_checkpoint_batches(path, |batch| {
         if !batch.is_control() {
-            // They become the first decision of the cluster, and decisions have the released type.
-            for record in batch.decode_records()? {
-                records.push(Record::from_current(record)?);
-            }
+            records.extend(batch.decode()?);
             return Ok(());
         }
         for record in batch.decode_control()? {

@@ -145,7 +145,6 @@ fn add_broker_metrics(
     published_state: &PublishedState,
 ) {
     let image = &published_state.image;
-    let metrics = &context.metrics;
     let mut gauge =
         |name, series: Vec<Series>| page.add_gauge("controller", "KafkaController", name, series);
     let states = image
@@ -153,7 +152,7 @@ fn add_broker_metrics(
         .map(|broker| (broker_label(broker.id), f64::from(registration_state(broker))));
     gauge("BrokerRegistrationState", states.collect());
     if published_state.quorum.active {
-        let last_heartbeats = metrics.heartbeats();
+        let last_heartbeats = context.health.observations().heartbeats();
         let ticks = context.clock.ticks();
         let timeout_ms = context.settings.broker_session_timeout_ms;
         let heartbeat_ages = image.brokers().filter_map(|broker| {
@@ -442,7 +441,8 @@ fn add_yakt_metrics(page: &mut MetricsPage, context: &HttpContext) {
         fence_counts.map(|(reason, count)| (label_pair("reason", reason), count.get() as f64));
     let help = "Brokers that this node fenced without a request, by reason";
     page.add_metric("yakt_brokers_fenced_total", "counter", help, fence_counts);
-    let expiry_ms = metrics.certificate_ends_ms.get();
+    let host = *lock(&context.health.observations().host);
+    let expiry_ms = host.certificate_ends_ms;
     if expiry_ms > 0 {
         let help = "Earliest expiry of this node's certificates, in seconds since 1970";
         page.add_metric(
@@ -452,7 +452,7 @@ fn add_yakt_metrics(page: &mut MetricsPage, context: &HttpContext) {
             single_series(expiry_ms as f64 / 1e3),
         );
     }
-    let active_old_controllers = single_series(metrics.old_controllers_active.get() as f64);
+    let active_old_controllers = single_series(f64::from(host.old_controller_leads));
     let help = "1 if the replaced Kafka controllers are active again: see the log";
     page.add_metric("yakt_earlier_controllers_lead", "gauge", help, active_old_controllers);
     let diverged_count = context.feed.observers().diverged_brokers().all().len() as f64;
@@ -465,7 +465,7 @@ fn write_cluster_metrics(
     page: &mut MetricsPage,
     context: &HttpContext,
     published_state: &PublishedState,
-    health: &health::ClusterHealth,
+    health: &health::HealthAssessment,
 ) {
     let image = &published_state.image;
     let quorum = &published_state.quorum;

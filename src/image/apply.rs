@@ -7,8 +7,8 @@ use crate::ids::{BrokerId, Epoch, Millis, Offset, Stamp, TopicId, Uuid};
 use crate::records::DecodeError;
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
-use crate::records::current::{MetadataRecord, ProducerIdsRecord};
 use crate::records::special_meanings::QuorumTransfer;
+use crate::records::{ProducerIdsRecord, Record};
 
 use super::changes_since::DeletedObject;
 use super::cluster::BrokerRegistration;
@@ -31,29 +31,35 @@ impl Image {
         if batch.is_control() {
             return self.apply_control(base, epoch, time, &batch.decode_control()?);
         }
-        self.apply_decoded(
-            base,
-            epoch,
-            time,
-            batch.raw_records().decode_each(),
-            sessionless_brokers,
-        )
+        self.apply_decoded(base, epoch, time, batch.raw_records().decoded(), sessionless_brokers)
     }
 
-    /// [`apply_batch`](Self::apply_batch) for records that are decoded one by one.
-    pub(crate) fn apply_decoded(
+    /// [`apply_batch`](Self::apply_batch) for decoded records.
+    pub fn apply_records(
         &mut self,
         base_offset: Offset,
         epoch: Epoch,
         time: Millis,
-        records: impl IntoIterator<Item = Result<impl Borrow<MetadataRecord>, DecodeError>>,
+        records: &[Record],
+        sessionless_brokers: &[BrokerId],
+    ) -> Result<(), ApplyError> {
+        self.apply_decoded(base_offset, epoch, time, records.iter().map(Ok), sessionless_brokers)
+    }
+
+    /// [`apply_batch`](Self::apply_batch) for records that are decoded one by one.
+    pub fn apply_decoded(
+        &mut self,
+        base_offset: Offset,
+        epoch: Epoch,
+        time: Millis,
+        records: impl IntoIterator<Item = Result<impl Borrow<Record>, DecodeError>>,
         sessionless_brokers: &[BrokerId],
     ) -> Result<(), ApplyError> {
         self.check_next_offset(base_offset)?;
         self.follow_time_correction(time);
         let features_before = self.features.epoch();
         for (offset, record) in (base_offset..).zip(records) {
-            self.apply_record(record?.borrow(), Stamp { offset, time })?;
+            self.apply(record?.borrow(), Stamp { offset, time })?;
         }
         let stamp = Stamp { offset: self.end_offset - 1, time };
         for id in sessionless_brokers {
@@ -91,14 +97,9 @@ impl Image {
     }
 
     /// Applies one record. After an error the image is inconsistent and must be dropped.
-    pub(crate) fn apply_record(
-        &mut self,
-        record: &MetadataRecord,
-        stamp: Stamp,
-    ) -> Result<(), ApplyError> {
+    pub fn apply(&mut self, record: &Record, stamp: Stamp) -> Result<(), ApplyError> {
         self.advance_end_offset(stamp);
-        let ends_recovery =
-            matches!(record, MetadataRecord::ProducerIds(ids) if ids.is_without_broker());
+        let ends_recovery = matches!(record, Record::ProducerIds(ids) if ids.is_without_broker());
         if ends_recovery {
             self.timeline_breaks.on_recovery(stamp);
         }
@@ -108,13 +109,9 @@ impl Image {
     /// Applies one record. Whatever is an error in Kafka's controller is one here; Kafka's metadata loader
     /// ignores some of them.
     #[deny(clippy::wildcard_enum_match_arm, reason = "a new record must say what it does")]
-    pub(super) fn apply_change(
-        &mut self,
-        record: &MetadataRecord,
-        stamp: Stamp,
-    ) -> Result<(), ApplyError> {
+    pub(super) fn apply_change(&mut self, record: &Record, stamp: Stamp) -> Result<(), ApplyError> {
         match record {
-            MetadataRecord::RegisterBroker(registration) => {
+            Record::RegisterBroker(registration) => {
                 let previous_registration = self.cluster.register_broker(registration, stamp)?;
                 let current_registration =
                     self.cluster.brokers.get(&registration.broker_id).cloned();
@@ -123,64 +120,64 @@ impl Image {
                         .on_broker_registered(current_registration, previous_registration.as_ref())
                 });
             }
-            MetadataRecord::UnregisterBroker(record) => {
+            Record::UnregisterBroker(record) => {
                 let broker = self.cluster.unregister_broker(record)?;
                 self.extra_state.on_incarnation_closed(&broker, stamp);
                 let (id, epoch, incarnation_id) = (broker.id, broker.epoch, broker.incarnation_id);
                 self.tombstones.push(stamp, DeletedObject::Broker { id, epoch, incarnation_id });
             }
-            MetadataRecord::FenceBroker(record) => {
+            Record::FenceBroker(record) => {
                 self.cluster.set_fenced(record.id, record.epoch, true, stamp)?;
                 self.on_broker_changed(record.id);
             }
-            MetadataRecord::UnfenceBroker(record) => {
+            Record::UnfenceBroker(record) => {
                 self.cluster.set_fenced(record.id, record.epoch, false, stamp)?;
                 self.on_broker_changed(record.id);
             }
-            MetadataRecord::BrokerRegistrationChange(record) => {
+            Record::BrokerRegistrationChange(record) => {
                 self.cluster.change_registration(record, stamp)?;
                 self.on_broker_changed(record.broker_id);
             }
-            MetadataRecord::RegisterController(record) => {
+            Record::RegisterController(record) => {
                 self.cluster.register_controller(record, stamp)?
             }
-            MetadataRecord::UnregisterController(record) => {
+            Record::UnregisterController(record) => {
                 self.cluster.unregister_controller(record)?;
                 self.tombstones.push(stamp, DeletedObject::Controller(record.controller_id));
             }
-            MetadataRecord::Topic(record) => self.topics.create(record, stamp.offset)?,
-            MetadataRecord::Partition(record) => self.topics.set_partition(record, stamp.offset)?,
-            MetadataRecord::PartitionChange(record) => {
+            Record::Topic(record) => self.topics.create(record, stamp.offset)?,
+            Record::Partition(record) => self.topics.set_partition(record, stamp.offset)?,
+            Record::PartitionChange(record) => {
                 self.topics.change_partition(record, stamp.offset)?
             }
-            MetadataRecord::RemoveTopic(record) => {
+            Record::RemoveTopic(record) => {
                 let removed_topic = self.topics.remove(record)?;
                 self.record_topic_removal(record.topic_id, removed_topic, stamp);
             }
-            MetadataRecord::ClearElr(record) => self.topics.clear_elr(record, stamp.offset)?,
-            MetadataRecord::Config(record) => {
+            Record::ClearElr(record) => self.topics.clear_elr(record, stamp.offset)?,
+            Record::Config(record) => {
                 let removed_resource = self.configs.apply(record, stamp);
                 self.add_tombstone(stamp, removed_resource.map(DeletedObject::Config));
             }
-            MetadataRecord::ClientQuota(record) => {
+            Record::ClientQuota(record) => {
                 let removed_entity = stamped_map::apply_quota(&mut self.quotas, record, stamp);
                 self.add_tombstone(stamp, removed_entity.map(DeletedObject::Quota));
             }
-            MetadataRecord::ProducerIds(record) => self.apply_producer_ids(record, stamp)?,
-            MetadataRecord::AccessControlEntry(record) => self.acls.put(record.clone(), stamp),
-            MetadataRecord::RemoveAccessControlEntry(record) => {
+            Record::ProducerIds(record) => self.apply_producer_ids(record, stamp)?,
+            Record::AccessControlEntry(record) => self.acls.put(record.clone(), stamp),
+            Record::RemoveAccessControlEntry(record) => {
                 let removed_acl =
                     self.acls.remove(record.id).ok_or(ApplyError::UnknownAcl(record.id))?;
                 self.tombstones.push(stamp, DeletedObject::Acl(removed_acl.value.clone()));
             }
-            MetadataRecord::UserScramCredential(record) => {
+            Record::UserScramCredential(record) => {
                 self.scram_credentials.put(
                     (record.mechanism, record.name.clone()),
                     record.clone(),
                     stamp,
                 );
             }
-            MetadataRecord::RemoveUserScramCredential(record) => {
+            Record::RemoveUserScramCredential(record) => {
                 let removed_credential =
                     self.scram_credentials.remove(&(record.mechanism, record.name.clone()));
                 let unknown_credential_error =
@@ -189,10 +186,10 @@ impl Image {
                 self.tombstones
                     .push(stamp, DeletedObject::credential(removed_credential.value.clone()));
             }
-            MetadataRecord::DelegationToken(record) => {
+            Record::DelegationToken(record) => {
                 self.delegation_tokens.put(record.token_id.clone(), record.clone(), stamp)
             }
-            MetadataRecord::RemoveDelegationToken(record) => {
+            Record::RemoveDelegationToken(record) => {
                 let removed_token = self.delegation_tokens.remove(&record.token_id);
                 self.add_tombstone(
                     stamp,
@@ -200,7 +197,7 @@ impl Image {
                         .map(|removed_token| DeletedObject::Token(removed_token.value.clone())),
                 );
             }
-            MetadataRecord::FeatureLevel(record) => {
+            Record::FeatureLevel(record) => {
                 let was_finalized = self.features.get(&record.name).is_some();
                 self.features.set_level(record, stamp)?;
                 let is_removed = was_finalized && record.feature_level == 0;
@@ -209,15 +206,13 @@ impl Image {
                     is_removed.then(|| DeletedObject::Feature(record.name.clone())),
                 );
             }
-            MetadataRecord::NoOp(_) | MetadataRecord::ZkMigrationState(_) => {}
-            MetadataRecord::BeginTransaction(record) => {
-                self.begin_transaction(record.name.clone())?
-            }
-            MetadataRecord::EndTransaction(_) => {
+            Record::NoOp(_) | Record::ZkMigrationState(_) => {}
+            Record::BeginTransaction(record) => self.begin_transaction(record.name.clone())?,
+            Record::EndTransaction(_) => {
                 let transaction = self.transaction.take();
                 transaction.ok_or(ApplyError::TransactionOrder("EndTransactionRecord"))?;
             }
-            MetadataRecord::AbortTransaction(_) => self.abort_transaction()?,
+            Record::AbortTransaction(_) => self.abort_transaction()?,
         }
         Ok(())
     }

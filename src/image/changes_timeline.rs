@@ -105,7 +105,7 @@ mod tests {
     use crate::image::SnapshotLoader;
     use crate::image::offset_times::OffsetTimes;
     use crate::records::{NoOpRecord, Record};
-    use crate::rules::epoch_jump::epoch_jump_records;
+    use crate::rules::epoch_jump::raise_epochs;
 
     const NOW: Millis = 1_800_000_000_000;
     const HOUR: Millis = 3_600_000;
@@ -119,14 +119,14 @@ mod tests {
     }
 
     fn recover(image: &mut Image, time: Millis) {
-        let records: Vec<_> = epoch_jump_records(image).collect();
+        let records: Vec<_> = raise_epochs(image).collect();
         write(image, time, &records);
     }
 
     fn reloaded(image: &Image) -> Image {
         let extra_state = Some(image.side_bytes().into());
         let mut loader = SnapshotLoader::new(image.end_offset(), 1, extra_state).unwrap();
-        image.records().for_each(|record| loader.record(&record).unwrap());
+        image.snapshot_records().for_each(|record| loader.load_record(&record).unwrap());
         loader.finish().unwrap()
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use imbl::OrdMap;
 
 use crate::ids::{ConfigKind, ConfigResource, Offset, Stamp};
-use crate::records::current::ConfigRecord;
+use crate::records::ConfigRecord;
 
 /// All configurations.
 #[derive(Clone, Default)]

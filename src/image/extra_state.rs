@@ -12,7 +12,7 @@ use std::sync::Arc;
 use imbl::{OrdMap, Vector};
 
 use crate::ids::{BrokerEpoch, BrokerId, Offset, Stamp, Uuid};
-use crate::records::current::ProducerIdsRecord;
+use crate::records::ProducerIdsRecord;
 
 use super::cluster::BrokerRegistration;
 

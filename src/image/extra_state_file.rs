@@ -17,7 +17,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::ids::{BrokerId, ConfigKind, ConfigResource, Offset, Stamp};
-use crate::records::current::MetadataRecord;
+use crate::records::Record;
 
 use super::Image;
 use super::changes_since::DeletedObject;
@@ -138,9 +138,9 @@ pub(super) struct Stamps {
 
 impl Stamps {
     /// The stamp of the next record.
-    pub(super) fn next_stamp(&mut self, record: &MetadataRecord) -> Result<Stamp, ApplyError> {
+    pub(super) fn next_stamp(&mut self, record: &Record) -> Result<Stamp, ApplyError> {
         let offset = self.end_offset.saturating_sub(self.input.read_signed()?);
-        let is_row = matches!(record, MetadataRecord::Topic(_) | MetadataRecord::Partition(_));
+        let is_row = matches!(record, Record::Topic(_) | Record::Partition(_));
         let time =
             if is_row { 0 } else { self.last_timestamp.saturating_sub(self.input.read_signed()?) };
         Ok(Stamp { offset, time })
@@ -253,7 +253,7 @@ impl ExtraStateReader {
         })
     }
     fn read_closed_registration(&mut self) -> Result<Arc<BrokerRegistration>, ApplyError> {
-        let MetadataRecord::RegisterBroker(record) = self.read_record()? else {
+        let Record::RegisterBroker(record) = self.read_record()? else {
             return Err(invalid_file_error("a registration is something else"));
         };
         let registration_offset = self.read_signed()?;
@@ -286,7 +286,7 @@ impl ExtraStateReader {
             3 => {
                 let topic = self.read_string()?;
                 match self.read_record()? {
-                    MetadataRecord::Partition(record) => DeletedObject::Partition {
+                    Record::Partition(record) => DeletedObject::Partition {
                         topic,
                         partition: Partition::from_record(&record)?,
                     },
@@ -306,9 +306,9 @@ impl ExtraStateReader {
                 DeletedObject::Quota(QuotaEntity(parts))
             }
             6..=8 => match self.read_record()? {
-                MetadataRecord::AccessControlEntry(record) => DeletedObject::Acl(record),
-                MetadataRecord::UserScramCredential(record) => DeletedObject::credential(record),
-                MetadataRecord::DelegationToken(record) => DeletedObject::Token(record),
+                Record::AccessControlEntry(record) => DeletedObject::Acl(record),
+                Record::UserScramCredential(record) => DeletedObject::credential(record),
+                Record::DelegationToken(record) => DeletedObject::Token(record),
                 _ => return Err(invalid_file_error("a tombstone is something else")),
             },
             9 => DeletedObject::Controller(self.read_broker_id()?),

@@ -5,7 +5,7 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use crate::ids::varint::{self, VarintError};
 use crate::ids::{BrokerId, Stamp, Uuid};
-use crate::records::current::MetadataRecord;
+use crate::records::Record;
 
 use super::error::ApplyError;
 
@@ -49,7 +49,7 @@ impl ExtraStateWriter {
         self.write_signed(stamp.offset);
         self.write_signed(stamp.time);
     }
-    pub(super) fn write_record(&mut self, record: impl Into<MetadataRecord>) {
+    pub(super) fn write_record(&mut self, record: impl Into<Record>) {
         let record = record.into();
         let mut value = BytesMut::new();
         let encode_result = record.encode_version(record.version_max(), &mut value);
@@ -122,8 +122,8 @@ impl ExtraStateReader {
     pub(super) fn read_broker_id(&mut self) -> Result<BrokerId, ApplyError> {
         self.read_number().map(BrokerId)
     }
-    pub(super) fn read_record(&mut self) -> Result<MetadataRecord, ApplyError> {
-        Ok(MetadataRecord::decode(&self.read_bytes()?)?)
+    pub(super) fn read_record(&mut self) -> Result<Record, ApplyError> {
+        Ok(Record::decode(&self.read_bytes()?)?)
     }
 }
 

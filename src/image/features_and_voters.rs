@@ -6,7 +6,7 @@ use imbl::OrdMap;
 
 use crate::features::{self, ELR_VERSION, KRAFT_VERSION, METADATA_VERSION};
 use crate::ids::{BrokerId, Offset, Stamp, Voter};
-use crate::records::current::FeatureLevelRecord;
+use crate::records::FeatureLevelRecord;
 
 use super::error::ApplyError;
 

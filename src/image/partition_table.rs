@@ -7,7 +7,7 @@ use imbl::OrdMap;
 use triomphe::Arc;
 
 use crate::ids::{BrokerId, Offset, TopicId, Uuid};
-use crate::records::current::PartitionChangeRecord;
+use crate::records::PartitionChangeRecord;
 
 use super::broker_and_dir_numbers::{BrokerNumber, Interner};
 use super::error::ApplyError;

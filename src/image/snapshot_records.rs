@@ -8,9 +8,9 @@ use bytes::Bytes;
 use crate::ids::{ConfigResource, Epoch, Offset, Stamp};
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
-use crate::records::current::{
+use crate::records::{
     AccessControlEntryRecord, ClientQuotaRecord, ConfigRecord, DelegationTokenRecord,
-    FeatureLevelRecord, MetadataRecord, PartitionRecord, ProducerIdsRecord, RegisterBrokerRecord,
+    FeatureLevelRecord, PartitionRecord, ProducerIdsRecord, Record, RegisterBrokerRecord,
     TopicRecord, UserScramCredentialRecord,
 };
 
@@ -44,7 +44,7 @@ impl Image {
     /// The records of a snapshot between header and footer, always in the same order (`MetadataImage.write`,
     /// 4.3.1, whose order within a group is random). Written at the image's own metadata.version, no record
     /// has a field that its version lacks.
-    pub(crate) fn snapshot_records(&self) -> impl Iterator<Item = MetadataRecord> + '_ {
+    pub fn snapshot_records(&self) -> impl Iterator<Item = Record> + '_ {
         let metadata_version = self.features.metadata_version().unwrap_or_default();
         self.snapshot_items().map(move |item| item.build_record(metadata_version))
     }
@@ -84,7 +84,7 @@ impl Image {
 }
 
 impl SnapshotItem<'_> {
-    fn build_record(&self, metadata_version: i16) -> MetadataRecord {
+    fn build_record(&self, metadata_version: i16) -> Record {
         match *self {
             Self::Feature(name, feature_level, _) => {
                 FeatureLevelRecord { name: name.to_owned(), feature_level }.into()
@@ -200,12 +200,12 @@ impl SnapshotLoader {
         for record in batch.decode_control()? {
             self.control(&record);
         }
-        batch.decode_records()?.iter().try_for_each(|record| self.load_record(record))
+        batch.decode()?.iter().try_for_each(|record| self.load_record(record))
     }
 
     /// Applies the next record of the snapshot.
-    pub(crate) fn load_record(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
-        use MetadataRecord::{AbortTransaction, BeginTransaction, EndTransaction};
+    pub fn load_record(&mut self, record: &Record) -> Result<(), ApplyError> {
+        use Record::{AbortTransaction, BeginTransaction, EndTransaction};
         if matches!(record, BeginTransaction(_) | EndTransaction(_) | AbortTransaction(_)) {
             return Err(ApplyError::NotInSnapshots(record.name()));
         }
@@ -215,7 +215,7 @@ impl SnapshotLoader {
         let stamp = stamps.next_stamp(record)?;
         match record {
             // The extra state was read from the file.
-            MetadataRecord::RegisterBroker(registration) => {
+            Record::RegisterBroker(registration) => {
                 self.image.cluster.register_broker(registration, stamp)?;
                 let registration_offset = stamps.read_registration_offset()?;
                 self.image

@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::Image;
 use crate::features::METADATA_VERSION_MIN;
 use crate::records::EncodeError;
-use crate::records::current::MetadataRecord;
+use crate::records::Record;
 
 /// Only hashes of the same version are compared. Raise it when the same log leads to another hash: after a change of this file, of
 /// the records of a snapshot, of their encoding, or of what a record does to the image.
@@ -31,14 +31,14 @@ impl Image {
 }
 
 /// Sorts the lists that are maps or sets in Kafka, whose snapshots have them in any order.
-fn sort_unordered_lists(record: &mut MetadataRecord) {
+fn sort_unordered_lists(record: &mut Record) {
     match record {
-        MetadataRecord::RegisterBroker(broker) => {
+        Record::RegisterBroker(broker) => {
             broker.end_points.sort_by(|a, b| a.name.cmp(&b.name));
             broker.features.sort_by(|a, b| a.name.cmp(&b.name));
             broker.cordoned_log_dirs.iter_mut().for_each(|directories| directories.sort());
         }
-        MetadataRecord::RegisterController(controller) => {
+        Record::RegisterController(controller) => {
             controller.end_points.sort_by(|a, b| a.name.cmp(&b.name));
             controller.features.sort_by(|a, b| a.name.cmp(&b.name));
         }

@@ -104,8 +104,8 @@ pub(super) fn reload_image(image: &Image, with_extra_state: bool) -> Image {
     let features = image.features();
     let header = snapshot_head(image.last_timestamp, features.kraft_version(), features.voters());
     header.iter().for_each(|record| loader.control(record));
-    for record in image.records() {
-        loader.record(&record).expect("a snapshot's records fit each other");
+    for record in image.snapshot_records() {
+        loader.load_record(&record).expect("a snapshot's records fit each other");
     }
     loader.finish().expect("nothing is left over")
 }

@@ -7,7 +7,7 @@ use imbl::OrdMap;
 use triomphe::Arc;
 
 use crate::ids::{Offset, PartitionIndex, TopicId};
-use crate::records::current::{
+use crate::records::{
     ClearElrRecord, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord,
 };
 

@@ -125,7 +125,7 @@ pub(super) async fn check_brokers(context: HttpContext, quorum_security: Connect
         comparison.update(&checks, voters, &quorum_security).await;
         lock(&observations.brokers_of_other_quorums)
             .clone_from(&comparison.findings.brokers_of_other_quorums);
-        let denial = checks.describe_denials().filter(|_| settings.added().compares_logs);
+        let denial = checks.describe_denials().filter(|_| settings.compares_logs);
         let notes = comparison.findings.notes.iter().cloned().chain(denial);
         report(
             findings,

@@ -12,7 +12,8 @@ use crate::feed::PublishedState;
 use crate::ids::{BrokerId, ConfigResource, Millis};
 use crate::image::Image;
 use crate::image::configs::ConfigurationImage;
-use crate::metrics::Metrics;
+use crate::locks::lock;
+use crate::observations::NodeObservations;
 use crate::security::{CertificateExpiry, ConnectionSecurity};
 use crate::settings::Settings;
 use crate::time_and_random::Clock;
@@ -30,7 +31,7 @@ pub(super) async fn watch_certificates(
     settings: Arc<Settings>,
     state_receiver: watch::Receiver<Arc<PublishedState>>,
     clock: Arc<dyn Clock>,
-    metrics: Arc<Metrics>,
+    observations: Arc<NodeObservations>,
 ) {
     let mut last_warning_time = None;
     let mut applied_config = BTreeMap::new();
@@ -49,7 +50,7 @@ pub(super) async fn watch_certificates(
         }
         if let Some(expiry) = security.first_expiry() {
             let expires_at = expiry.ends_at;
-            metrics.certificate_ends_ms.set(expires_at);
+            lock(&observations.host).certificate_ends_ms = expires_at;
             let is_due =
                 last_warning_time.is_none_or(|last_warning_time| now - last_warning_time >= DAY_MS);
             if is_due && expires_at - now <= EXPIRY_WARNING_MS {

@@ -2,7 +2,6 @@
 //! its listeners. Registers it again if the registration is deleted while the node runs
 //! (`ControllerRegistrationManager`, 4.4.0).
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ use crate::feed::PublishedState;
 use crate::ids::{ApiKey, BrokerId, Endpoint};
 use crate::rules::Caller;
 use crate::rules::leader_eligibility::metadata_version;
-use crate::rules::stored_features::{STORAGE_FEATURE, StoredFeature};
+use crate::rules::stored_features::CONTROLLER_FEATURES;
 use crate::settings::{Settings, listeners};
 use crate::time_and_random::RandomSource;
 
@@ -102,10 +101,8 @@ fn registration_request(
             .with_min_supported_version(feature.min)
             .with_max_supported_version(feature.max)
     });
-    // Other nodes see from this which stored state the release reads. Kafka ignores features that it does not know.
-    let names = StoredFeature::ALL.map(|feature| feature.row().controller_feature);
-    let names: BTreeSet<_> = names.into_iter().chain([STORAGE_FEATURE]).collect();
-    let yakt_features = names
+    // Kafka ignores features that it does not know.
+    let yakt_features = CONTROLLER_FEATURES
         .into_iter()
         .map(|name| Feature::default().with_name(name.into()).with_max_supported_version(1));
     ControllerRegistrationRequest::default()

@@ -9,7 +9,8 @@ use anyhow::{Context, ensure};
 use tokio::time::sleep;
 
 use crate::environment::spawn_blocking;
-use crate::metrics::Metrics;
+use crate::locks::lock;
+use crate::observations::NodeObservations;
 use crate::quorum::{DiskReserve, DiskSpace};
 use crate::rules::health::low_disk_bytes;
 
@@ -59,16 +60,14 @@ pub(crate) fn free_bytes_if_low(directory: &Path) -> Option<u64> {
 }
 
 /// Runs until the node stops. Keeps the reserve. Warns once when space is low, and again each time it has halved.
-pub(super) async fn watch_disk_space(directory: PathBuf, metrics: Arc<Metrics>) {
+pub(super) async fn watch_disk_space(directory: PathBuf, observations: Arc<NodeObservations>) {
     let mut last_warned_bytes = None;
     loop {
         let measured_directory = directory.clone();
         let space = spawn_blocking(move || measure_and_reserve(&measured_directory));
         let space = space.await.unwrap_or_default();
-        let gauge =
-            |bytes: Option<u64>| bytes.map_or(0, |bytes| bytes.try_into().unwrap_or(i64::MAX));
-        metrics.disk_free_bytes.set(gauge(space.map(|space| space.free_bytes)));
-        metrics.disk_size_bytes.set(gauge(space.map(|space| space.total_bytes)));
+        lock(&observations.host).disk_free_bytes = space.map(|space| space.free_bytes);
+        lock(&observations.host).disk_size_bytes = space.map(|space| space.total_bytes);
         if let Some(DiskSpace { free_bytes, total_bytes: size }) = space
             && should_warn(&mut last_warned_bytes, free_bytes, low_disk_bytes(Some(size)))
         {

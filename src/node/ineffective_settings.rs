@@ -171,7 +171,7 @@ async fn check_login_at_brokers(
         None => return None,
     };
     let text = format!("logs cannot be compared after an outage, because {cause}");
-    settings.added().compares_logs.then_some((FindingKind::Note, text.into()))
+    settings.compares_logs.then_some((FindingKind::Note, text.into()))
 }
 
 /// The brokers at which crash detection has failed to reach the listener for queries, and what that means.

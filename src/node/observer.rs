@@ -44,8 +44,7 @@ pub(crate) async fn start_observer_http(
     clock: Arc<dyn Clock>,
     observations: Arc<NodeObservations>,
 ) -> anyhow::Result<HttpServer> {
-    let metrics =
-        Arc::new(Metrics::default().with_shared(Arc::clone(&observations), Arc::default()));
+    let metrics = Arc::<Metrics>::default();
     let ports = http::bind(&settings).await?;
     let https = ConnectionSecurity::load(&settings)?.web();
     let (leader, mailbox) = start_read_only_router(
@@ -65,7 +64,7 @@ pub(crate) async fn start_observer_http(
         published.clone(),
         Arc::clone(&settings),
         Arc::clone(&clock),
-        Arc::clone(&metrics),
+        Arc::clone(&observations),
     ));
     tokio::spawn(Arc::clone(&health).run(leader.clone()));
     let snapshots = Arc::new(NoSnapshots);

@@ -71,7 +71,7 @@ impl ReplicaLogQueries {
         observations: &Arc<NodeObservations>,
     ) -> Option<(Self, watch::Receiver<Arc<ReplicaLogs>>)> {
         let connector =
-            BrokerConnector::from_settings(settings).filter(|_| settings.added().compares_logs)?;
+            BrokerConnector::from_settings(settings).filter(|_| settings.compares_logs)?;
         let (logs, receiver) = watch::channel(Arc::default());
         let (clock, observations) = (Arc::clone(clock), Arc::clone(observations));
         Some((Self { connector, published, clock, observations, logs }, receiver))
@@ -128,8 +128,7 @@ impl ReplicaLogQueries {
         let logs = Arc::clone(&self.logs.borrow());
         // The queries of a broker stay due until their results are stored.
         let busy_brokers = open.part_counts.keys().copied().collect();
-        let search =
-            spawn_blocking(move || logs.due_queries_except(&searched_image, &busy_brokers, now));
+        let search = spawn_blocking(move || logs.due_queries(&searched_image, &busy_brokers, now));
         for (broker, queries) in self.store_results_during(search, open).await.unwrap_or_default() {
             let Some(registration) = image.broker(broker) else { continue };
             let registration = Arc::new(BrokerRegistration::clone(registration));

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::feed::PublishedState;
 use crate::http::{self, is_ready};
 use crate::ids::QuorumView;
-use crate::rules::health::ClusterHealth;
+use crate::rules::health::HealthAssessment;
 
 /// Interval between checks for a new state.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -162,7 +162,7 @@ fn status_text(quorum: &QuorumView) -> String {
 }
 
 /// What follows in the status if the cluster has problems.
-fn problems_text(health: &ClusterHealth) -> String {
+fn problems_text(health: &HealthAssessment) -> String {
     let names: Vec<_> = health.problems.iter().map(|problem| &*problem.name).collect();
     if names.is_empty() {
         return String::new();

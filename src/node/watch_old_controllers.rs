@@ -10,7 +10,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::client::detect_returned_controller::leader_at;
 use crate::feed::PublishedState;
-use crate::metrics::Metrics;
+use crate::locks::lock;
+use crate::observations::NodeObservations;
 use crate::quorum::addresses_before_recovery;
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
@@ -26,7 +27,7 @@ pub(super) async fn watch_old_controllers(
     settings: Arc<Settings>,
     security: ConnectionSecurity,
     state_receiver: watch::Receiver<Arc<PublishedState>>,
-    metrics: Arc<Metrics>,
+    observations: Arc<NodeObservations>,
 ) {
     let is_recovered = !settings.left_behind.is_empty();
     let addresses = if is_recovered {
@@ -48,7 +49,7 @@ pub(super) async fn watch_old_controllers(
             Some((server, leader))
         });
         let active_controller = join_all(probes).await.into_iter().flatten().next();
-        metrics.old_controllers_active.set(i64::from(active_controller.is_some()));
+        lock(&observations.host).old_controller_leads = active_controller.is_some();
         match active_controller {
             None if last_log_time.take().is_some() => {
                 tracing::info!("the old Kafka controllers are inactive again");

@@ -93,22 +93,18 @@ impl LogReport {
         out.put_u8(u8::from(self.cannot_reach_leader));
     }
 
-    /// The inverse of [`LogReport::encode`]. Newer releases may add fields, and releases up to a25a17f send no
-    /// report.
-    pub(super) fn decode(input: &mut ByteReader) -> Result<Option<Self>> {
-        if input.0.is_empty() {
-            return Ok(None);
-        }
+    /// The inverse of [`LogReport::encode`]. Newer releases may add fields.
+    pub(super) fn decode(input: &mut ByteReader) -> Result<Self> {
         let position =
             LogPosition { end_offset: input.read_i64()?, epoch: input.read_u32()? as Epoch };
         let relation = Relation::from_code(input.read_u8()?)?;
         let is_formatted = input.read_bool()?;
         let cannot_reach_leader = input.read_bool()?;
-        Ok(Some(Self { position, relation, is_formatted, cannot_reach_leader }))
+        Ok(Self { position, relation, is_formatted, cannot_reach_leader })
     }
 }
 
-/// What a controller reports about its quorum. Releases up to 055ce0a7 send none, and serve no observers.
+/// What a controller reports about its quorum. Release 0.4.0 sends none, and serves no observers.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct QuorumStanding {
     /// It is about to begin a log alone.
@@ -254,22 +250,20 @@ impl Divergence {
     pub(super) fn on_log_report(
         &self,
         from: ReplicaKey,
-        report: Option<&LogReport>,
+        report: &LogReport,
         is_known: Option<bool>,
     ) -> Relation {
-        let by_records = report.map_or(Relation::Unknown, |report| {
-            self.local_log().compare(report.position, report.relation)
-        });
+        let by_records = self.local_log().compare(report.position, report.relation);
         let new_relation = match (by_records, is_known) {
             (Relation::Unknown, Some(true)) => Some(Relation::Same),
             (Relation::Unknown, Some(false)) => Some(Relation::Diverged),
             // Its directory may have been deleted since.
             (Relation::Unknown, None) => {
-                report.filter(|report| report.position.end_offset == 0).map(|_| Relation::Unknown)
+                (report.position.end_offset == 0).then_some(Relation::Unknown)
             }
             (new_relation, _) => Some(new_relation),
         };
-        self.update_peer(from, new_relation, report)
+        self.update_peer(from, new_relation, Some(report))
     }
 
     /// Sets the leader that this node follows but cannot connect to; `None`: it can connect.
@@ -514,8 +508,8 @@ mod tests {
             let (first_node, a_id, a_publisher) = node_with_log(1, first_epochs);
             let (second_node, b_id, b_publisher) = node_with_log(3, second_epochs);
             for _ in 0..2 {
-                second_node.on_log_report(a_id, Some(&first_node.report_for_peer(b_id)), None);
-                first_node.on_log_report(b_id, Some(&second_node.report_for_peer(a_id)), None);
+                second_node.on_log_report(a_id, &first_node.report_for_peer(b_id), None);
+                first_node.on_log_report(b_id, &second_node.report_for_peer(a_id), None);
             }
             let actual = [
                 first_node.report_for_peer(b_id).relation,
@@ -554,7 +548,7 @@ mod tests {
     fn new_directory_resets_divergence() {
         let (divergence, _, publisher) = node_with_log(1, &[(100, 50)]);
         let (other_node, other_id, _) = node_with_log(3, &[(900, 5)]);
-        divergence.on_log_report(other_id, Some(&other_node.report_for_peer(other_id)), None);
+        divergence.on_log_report(other_id, &other_node.report_for_peer(other_id), None);
         assert!(!divergence.is_node_diverged(3, Uuid::from_u128(9)));
         assert!(
             divergence.is_node_diverged(3, Uuid::nil())
@@ -562,7 +556,7 @@ mod tests {
         );
         let wiped_replica = ReplicaKey { directory_id: Uuid::from_u128(9), ..other_id };
         assert!(!divergence.has_diverged(wiped_replica));
-        divergence.on_log_report(wiped_replica, Some(&LogReport::default()), None);
+        divergence.on_log_report(wiped_replica, &LogReport::default(), None);
         assert!(
             !divergence.is_node_diverged(3, Uuid::nil())
                 && publisher.current_state().divergence.is_none()
@@ -598,8 +592,7 @@ mod tests {
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, "000000000000000700000005020101");
         let take = |bytes: &[u8]| LogReport::decode(&mut ByteReader(bytes.to_vec().into()));
-        assert_eq!(take(&bytes).unwrap(), Some(report));
-        assert_eq!(take(&[]).unwrap(), None);
+        assert_eq!(take(&bytes).unwrap(), report);
         assert!((1..bytes.len()).all(|length| take(&bytes[..length]).is_err()));
     }
 }

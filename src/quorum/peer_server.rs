@@ -26,7 +26,7 @@ use super::log::raft_log_storage::RaftLog;
 use super::membership::add_remove_voters::VoterManager;
 use super::membership::detect_quorum_shutdown::QuorumShutdown;
 use super::membership::observers::{FetchedDataSink, ObserverFeed};
-use super::membership::status_request;
+use super::membership::status_request::{self, StatusMessage};
 use super::openraft_types::{TypeConfig, Vote, kafka_node_id, log_term};
 use super::peers::peer_identities::PeerIdentities;
 use super::peers::replication_receiver::ReplicationReceiver;
@@ -101,12 +101,11 @@ impl PeerServer {
             self.identities.note(MemberEvent::CalledAsMember);
         }
         ensure_accepted(status)?;
-        // With these two requests a diverged controller learns about it, and learns when it is over.
+        // With these two requests a refused controller learns about it, and learns when it is over.
         let is_status_request = matches!(key, peer_messages::HELLO | peer_messages::FORMATS);
-        ensure!(
-            is_status_request || !self.identities.divergence().has_diverged(header.from),
-            REFUSED
-        );
+        let is_refused = self.identities.divergence().has_diverged(header.from)
+            || self.identities.old_releases().contains(header.from.node_id);
+        ensure!(is_status_request || !is_refused, REFUSED);
         if self.identities.membership().member_directory(header.from.node_id)
             == Some(header.from.directory_id)
         {
@@ -317,7 +316,11 @@ impl PeerServer {
             (local_id, local_formats),
         );
         self.log.log_format().log_incompatibility(from, problem.as_deref());
-        status_request::read_status(&self.identities, &self.log, header.from, input, None)?;
+        let Some(status) = StatusMessage::decode(input)? else {
+            drop(self.identities.old_releases().refuse(from));
+            return Err(REFUSED.into());
+        };
+        status_request::on_status(&self.identities, &self.log, header.from, status, None);
         Ok(self.acceptance_response(|out| {
             status_request::write_status(&self.identities, &self.log, header.from, out);
         }))

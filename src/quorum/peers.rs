@@ -11,6 +11,7 @@ pub(super) mod hard_states;
 pub(super) mod hard_states_file;
 pub(super) mod hello;
 pub(super) mod identity_check;
+pub(super) mod old_releases;
 pub(super) mod peer_client;
 pub(super) mod peer_connection;
 pub(super) mod peer_identities;

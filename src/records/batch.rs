@@ -15,8 +15,8 @@ mod builder;
 use bytes::{Bytes, BytesMut};
 
 use super::control::ControlRecord;
-use super::current::MetadataRecord;
 use super::field_codec::{DecodeError, EncodeError, RecordReader};
+use super::record_table::Record;
 use crate::ids::{Epoch, Millis, Offset};
 
 pub use builder::{BatchBuilder, BatchMark};
@@ -66,31 +66,31 @@ pub struct RawRecord<'a> {
 }
 
 impl RawRecord<'_> {
-    fn decode_value(&self) -> Result<MetadataRecord, DecodeError> {
-        MetadataRecord::decode(self.value)
+    fn decode_value(&self) -> Result<Record, DecodeError> {
+        Record::decode(self.value)
             .map_err(|error| error.with_field_context(format_args!("offset {}", self.offset)))
     }
 }
 
 impl Batch {
     /// A batch of data records that begins at `base_offset`, with exactly the bytes that Kafka would write.
-    /// Errors: no records, a record that cannot be encoded (see [`MetadataRecord::encode`]), or more than
+    /// Errors: no records, a record that cannot be encoded (see [`Record::encode`]), or more than
     /// [`BATCH_BYTES_MAX`].
-    pub(crate) fn from_records(
+    pub fn build(
         base_offset: Offset,
         epoch: Epoch,
         time: Millis,
         metadata_version: i16,
-        records: &[MetadataRecord],
+        records: &[Record],
     ) -> Result<Self, EncodeError> {
         let mut builder = BatchBuilder::new(base_offset, epoch, time);
         for record in records {
-            builder.push_record(record, metadata_version)?;
+            builder.push(record, metadata_version)?;
         }
         builder.finish()
     }
 
-    /// A batch of control records; errors as [`Batch::from_records`].
+    /// A batch of control records; errors as [`Batch::build`].
     pub fn control(
         base_offset: Offset,
         epoch: Epoch,
@@ -209,21 +209,21 @@ impl Batch {
     }
 
     /// The data records; empty for a control batch. Does not check the checksum, see [`Batch::verify`].
-    pub(crate) fn decode_records(&self) -> Result<Vec<MetadataRecord>, DecodeError> {
+    pub fn decode(&self) -> Result<Vec<Record>, DecodeError> {
         if self.is_control() {
             return Ok(Vec::new());
         }
         // Reserves memory for the claimed number of records, up to a limit.
         let declared_count = usize::try_from(self.record_count()).unwrap_or(0);
         let mut records = Vec::with_capacity(declared_count.min(RESERVED_MAX));
-        for record in self.raw_records().decode_each() {
+        for record in self.raw_records().decoded() {
             records.push(record?);
         }
         Ok(records)
     }
 
-    /// Works like `decode_records`, but only for the records of these types. It passes over the others.
-    pub(crate) fn decode_types(&self, keys: &[i16]) -> Result<Vec<MetadataRecord>, DecodeError> {
+    /// Works like `decode`, but only for the records of these types. It passes over the others.
+    pub(crate) fn decode_types(&self, keys: &[i16]) -> Result<Vec<Record>, DecodeError> {
         let mut records = Vec::new();
         for raw_record in self.raw_records().take_while(|_| !self.is_control()) {
             let raw_record = raw_record?;
@@ -290,7 +290,7 @@ impl<'a> Iterator for RawRecords<'a> {
 
 impl<'a> RawRecords<'a> {
     /// The decoded data records.
-    pub(crate) fn decode_each(self) -> impl Iterator<Item = Result<MetadataRecord, DecodeError>> {
+    pub fn decoded(self) -> impl Iterator<Item = Result<Record, DecodeError>> {
         self.map(|raw_record| raw_record?.decode_value())
     }
 

@@ -3,7 +3,7 @@
 //! # How to read the table
 //!
 //! ```text
-//! 3 Partition pub PartitionRecord 0..=2 {      number, variant of MetadataRecord, struct, versions
+//! 3 Partition PartitionRecord 0..=2 {          number, variant of Record, struct, versions
 //!     0+         partition_id: i32 = -1,       since version 0; Kafka's default where not zero
 //!     1+         directories: Vec<Uuid>,       since version 1
 //!     2+ (tag 1) last_known_elr: Option<Vec<BrokerId>>,
@@ -111,13 +111,13 @@ macro_rules! tag_of {
 macro_rules! message {
     (
         $(#[$about:meta])*
-        $visibility:vis $name:ident 0..=$version_max:literal {
+        $name:ident 0..=$version_max:literal {
             $( $(#[$note:meta])* $since:literal + $((tag $tag:literal))? $field:ident : $ty:ty $(= $default:expr)? ),* $(,)?
         }
     ) => {
         $(#[$about])*
         #[derive(Clone, Debug, PartialEq)]
-        $visibility struct $name {
+        pub struct $name {
             $(
                 #[doc = concat!("`", stringify!($field), "` in Kafka's schema, since version ", $since, ".")]
                 $(#[$note])*
@@ -247,13 +247,13 @@ macro_rules! message {
 macro_rules! records {
     ($(
         $(#[$about:meta])*
-        $key:literal $variant:ident $visibility:vis $record:ident 0..=$version_max:literal { $($rows:tt)* }
+        $key:literal $variant:ident $record:ident 0..=$version_max:literal { $($rows:tt)* }
     )*) => {
-        $( message! { $(#[$about])* $visibility $record 0..=$version_max { $($rows)* } } )*
+        $( message! { $(#[$about])* $record 0..=$version_max { $($rows)* } } )*
 
-        /// One record of the metadata log. Unlike the released `Record`, it follows Kafka's releases.
+        /// One record of the metadata log.
         #[derive(Clone, Debug, PartialEq)]
-        pub(crate) enum MetadataRecord {
+        pub enum Record {
             $( $(#[$about])* $variant($record), )*
         }
 
@@ -264,28 +264,28 @@ macro_rules! records {
                 pub(crate) const KEY: i16 = $key;
             }
 
-            impl From<$record> for MetadataRecord {
+            impl From<$record> for Record {
                 fn from(record: $record) -> Self {
                     Self::$variant(record)
                 }
             }
         )*
 
-        impl MetadataRecord {
+        impl Record {
             /// Kafka's name of the record, for example `PartitionRecord`.
-            pub(crate) fn name(&self) -> &'static str {
+            pub fn name(&self) -> &'static str {
                 match self { $( Self::$variant(_) => stringify!($record), )* }
             }
             /// Kafka's number of the record type.
-            pub(crate) fn key(&self) -> i16 {
+            pub fn key(&self) -> i16 {
                 match self { $( Self::$variant(_) => $key, )* }
             }
             /// The highest version in the table.
-            pub(crate) fn version_max(&self) -> i16 {
+            pub fn version_max(&self) -> i16 {
                 match self { $( Self::$variant(_) => $version_max, )* }
             }
             /// The fields of this version, by name, without secrets.
-            pub(crate) fn show(&self, version: i16) -> Vec<(&'static str, FieldValue)> {
+            pub fn show(&self, version: i16) -> Vec<(&'static str, FieldValue)> {
                 match self { $( Self::$variant(record) => MessageCodec::display_fields(record, version), )* }
             }
             pub(super) fn check_body(&self, version: i16) -> Result<(), EncodeError> {

@@ -5,31 +5,23 @@
 
 use bytes::BytesMut;
 
-use super::current::{BrokerRegistrationChangeRecord, MetadataRecord};
 use super::field_codec::{self, DecodeError, EncodeError, RecordReader};
+use super::record_table::{BrokerRegistrationChangeRecord, Record};
 use crate::features::gate;
 
 /// The only frame version there is.
 const FRAME_VERSION: u32 = 1;
 
-impl MetadataRecord {
+impl Record {
     /// Appends the encoded value in the version for `metadata_version`. On an error nothing is appended: a
     /// string longer than [`STRING_BYTES_MAX`](crate::ids::STRING_BYTES_MAX), a field that is set but does
     /// not exist in the version, or a record that needs a higher metadata.version.
-    pub(crate) fn encode(
-        &self,
-        metadata_version: i16,
-        out: &mut BytesMut,
-    ) -> Result<(), EncodeError> {
+    pub fn encode(&self, metadata_version: i16, out: &mut BytesMut) -> Result<(), EncodeError> {
         self.encode_version(self.version_at(metadata_version)?, out)
     }
 
-    /// Appends the encoded value in this version. Errors as [`MetadataRecord::encode`].
-    pub(crate) fn encode_version(
-        &self,
-        version: i16,
-        out: &mut BytesMut,
-    ) -> Result<(), EncodeError> {
+    /// Appends the encoded value in this version. Errors as [`Record::encode`].
+    pub fn encode_version(&self, version: i16, out: &mut BytesMut) -> Result<(), EncodeError> {
         self.check_encodable(version)?;
         self.write_value(version, out);
         Ok(())
@@ -37,7 +29,7 @@ impl MetadataRecord {
 
     /// Decodes a record's value as strictly as Kafka: a version above the newest known one is tried with the
     /// newest layout, and leftover bytes are an error.
-    pub(crate) fn decode(value: &[u8]) -> Result<Self, DecodeError> {
+    pub fn decode(value: &[u8]) -> Result<Self, DecodeError> {
         let mut input = RecordReader::new(value);
         let (key, version) = read_header(&mut input)?;
         let record = Self::read_body(key, &mut input, version)?;
@@ -46,7 +38,7 @@ impl MetadataRecord {
     }
 
     /// The version of an encoded value.
-    pub(crate) fn version_of(value: &[u8]) -> Result<i16, DecodeError> {
+    pub fn version_of(value: &[u8]) -> Result<i16, DecodeError> {
         read_header(&mut RecordReader::new(value)).map(|(_, version)| version)
     }
 
@@ -54,7 +46,7 @@ impl MetadataRecord {
     /// (`MetadataVersion.registerBrokerRecordVersion` and the like). A BrokerRegistrationChange gets the
     /// lowest version that has all fields that are set. An error if brokers with that metadata.version could
     /// not read it.
-    pub(crate) fn version_at(&self, metadata_version: i16) -> Result<i16, EncodeError> {
+    pub fn version_at(&self, metadata_version: i16) -> Result<i16, EncodeError> {
         let (version, required_level) = self.version_and_min_level(metadata_version);
         if metadata_version < required_level {
             return Err(EncodeError::new(format!(
@@ -101,7 +93,7 @@ impl MetadataRecord {
     }
 
     /// Checks whether the record can be written in this version.
-    pub(crate) fn check_encodable(&self, version: i16) -> Result<(), EncodeError> {
+    pub fn check_encodable(&self, version: i16) -> Result<(), EncodeError> {
         let check_result = if (0..=self.version_max()).contains(&version) {
             self.check_body(version)
         } else {
@@ -112,15 +104,15 @@ impl MetadataRecord {
     }
 
     /// The size of the encoded value in this version.
-    pub(crate) fn value_size(&self, version: i16) -> usize {
+    pub fn value_size(&self, version: i16) -> usize {
         let header = field_codec::unsigned_varint_size(FRAME_VERSION)
             + field_codec::unsigned_varint_size(self.key() as u32)
             + field_codec::unsigned_varint_size(version as u32);
         header + self.body_size(version)
     }
 
-    /// Appends the encoded value; [`MetadataRecord::check_encodable`] must have accepted this version.
-    pub(crate) fn write_value(&self, version: i16, out: &mut BytesMut) {
+    /// Appends the encoded value; [`Record::check_encodable`] must have accepted this version.
+    pub fn write_value(&self, version: i16, out: &mut BytesMut) {
         field_codec::put_unsigned_varint(out, FRAME_VERSION);
         field_codec::put_unsigned_varint(out, self.key() as u32);
         field_codec::put_unsigned_varint(out, version as u32);

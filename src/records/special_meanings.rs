@@ -1,7 +1,7 @@
 //! Records that mean more to YAKt than to Kafka. ARCHITECTURE.md lists all such values.
 
 use super::control::ControlRecord;
-use super::current::ProducerIdsRecord;
+use super::record_table::ProducerIdsRecord;
 use crate::ids::{BrokerId, Voter};
 
 /// The last batch before a migration to Kafka, the only one with two voter sets. For Kafka, the second set replaces the first.

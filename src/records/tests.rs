@@ -26,7 +26,7 @@ fn assert_record_bytes(record: impl Into<Record>, version: i16, bytes: &str) {
     let mut out = BytesMut::new();
     record.encode_version(version, &mut out).unwrap();
     assert_eq!(out.as_ref(), from_hex(bytes), "{record:?}");
-    assert_eq!(out.len(), record.to_current().value_size(version));
+    assert_eq!(out.len(), record.clone().value_size(version));
     assert_eq!(Record::decode(&out), Ok(record));
     assert_eq!(Record::version_of(&out), Ok(version));
 }
@@ -390,12 +390,9 @@ fn oversized_arrays_are_rejected() {
         replicas: broker_ids(&vec![1; replicas]),
         ..partition_record()
     };
-    assert!(Record::from(with_replicas(1_000_000)).to_current().check_encodable(0).is_ok());
-    let error = Record::from(with_replicas(1_000_001))
-        .to_current()
-        .check_encodable(0)
-        .unwrap_err()
-        .to_string();
+    assert!(Record::from(with_replicas(1_000_000)).clone().check_encodable(0).is_ok());
+    let error =
+        Record::from(with_replicas(1_000_001)).clone().check_encodable(0).unwrap_err().to_string();
     assert!(error.contains("1000001 elements are over 1000000"), "{error}");
 }
 

@@ -17,8 +17,6 @@ pub struct BrokerLogPositions {
     pub agreeing: Vec<(BrokerId, Offset)>,
     /// All observers of the log, if a request needs them.
     pub followers: Vec<ReplicaState>,
-    /// Whether all nodes of the quorum support a migration to Kafka's controllers.
-    pub supports_handover: bool,
 }
 
 impl BrokerLogPositions {

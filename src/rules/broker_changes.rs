@@ -223,9 +223,8 @@ impl BrokerChangePlan {
         is_clean: bool,
     ) -> Self {
         let (broker, epoch) = (record.broker_id, record.broker_epoch);
-        let tracks_shutdowns =
-            ctx.image.features().elr_enabled() || ctx.settings.added().compares_logs;
-        let previous = ctx.image.broker(broker).filter(|_| ctx.settings.added().compares_logs);
+        let tracks_shutdowns = ctx.image.features().elr_enabled() || ctx.settings.compares_logs;
+        let previous = ctx.image.broker(broker).filter(|_| ctx.settings.compares_logs);
         let directories = previous
             .map_or_else(Vec::new, |it| replaced_directories(&it.log_dirs, &record.log_dirs));
         let is_unclean = tracks_shutdowns && !is_clean;

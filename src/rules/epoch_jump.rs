@@ -8,9 +8,7 @@
 
 use crate::ids::Epoch;
 use crate::image::Image;
-use crate::records::current::{MetadataRecord, ProducerIdsRecord};
-
-pub use crate::released::record_functions::epoch_jump_records;
+use crate::records::{ProducerIdsRecord, Record};
 
 /// More than the elections of one partition that a copy can lack.
 const EPOCH_INCREMENT: Epoch = 1_000;
@@ -18,12 +16,12 @@ const EPOCH_INCREMENT: Epoch = 1_000;
 const PRODUCER_ID_INCREMENT: i64 = 1_000_000_000;
 
 /// The records that raise all epochs and the next producer id.
-pub(crate) fn raise_epochs(image: &Image) -> impl Iterator<Item = MetadataRecord> + '_ {
+pub fn raise_epochs(image: &Image) -> impl Iterator<Item = Record> + '_ {
     let partitions = image.snapshot_records().filter_map(|record| {
-        let MetadataRecord::Partition(mut partition) = record else { return None };
+        let Record::Partition(mut partition) = record else { return None };
         partition.leader_epoch = partition.leader_epoch.saturating_add(EPOCH_INCREMENT);
         partition.partition_epoch = partition.partition_epoch.saturating_add(EPOCH_INCREMENT);
-        Some(MetadataRecord::Partition(partition))
+        Some(Record::Partition(partition))
     });
     let current_next_id = image.next_producer_id().unwrap_or(0);
     let next_producer_id = current_next_id.saturating_add(PRODUCER_ID_INCREMENT);
@@ -43,7 +41,7 @@ mod tests {
             partition.to_owned()
         };
         let states_before = [0, 1].map(|index| state(&fixture, index));
-        let records: Vec<_> = epoch_jump_records(&fixture.image).collect();
+        let records: Vec<_> = raise_epochs(&fixture.image).collect();
         fixture.write_records(records);
         for (index, state_before) in (0..).zip(states_before) {
             let mut state_after = state(&fixture, index);

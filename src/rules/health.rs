@@ -29,15 +29,12 @@ mod moved_controller;
 mod next_steps;
 mod node_reports;
 mod notes;
-mod older_releases;
 mod operation_problems;
 mod partition_ids;
 mod partition_problems;
 mod problem_kinds;
 mod recent_events;
 mod refusals;
-#[path = "../released/health.rs"]
-mod released_views;
 mod remedies;
 mod remedy_actions;
 mod throttled_replicas;
@@ -51,15 +48,14 @@ use crate::ids::ApiKey;
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 
-pub(crate) use assessment::{
-    EVIDENCE_WAIT_MS_MAX, HealthAssessment, JudgedClaim, assess, causes_first,
-};
+pub use assessment::HealthAssessment;
+pub(crate) use assessment::{EVIDENCE_WAIT_MS_MAX, JudgedClaim, assess, causes_first};
 pub(crate) use broker_faults::BrokerEvidence;
 pub(crate) use controller_problems::{
     FIRST_RESPONSE_WAIT_MS_MAX, REPORT_AGE_MS_MAX, is_unresponsive,
 };
 pub(crate) use evidence::HealthEvidence;
-pub use evidence::{ClusterCondition, NodeCondition, max_items_evaluated};
+pub use evidence::max_items_evaluated;
 pub(crate) use moved_controller::correct_advice_for_moved_controller;
 pub(crate) use next_steps::{RepairStep, next_steps};
 pub use node_reports::{DISK_LOW_BYTES, low_disk_bytes};
@@ -71,7 +67,6 @@ pub(crate) use partition_problems::PartitionProblems;
 pub(crate) use problem_kinds::ProblemKind;
 pub use problem_kinds::known_problems;
 pub(crate) use recent_events::RecentEvents;
-pub use released_views::evaluate;
 pub(crate) use remedies::AdvisedRemedy;
 pub(crate) use remedy_actions::RemedyAction;
 pub(crate) use voter_defaults::protective_defaults;
@@ -118,29 +113,12 @@ pub struct HealthProblem {
     pub objects: Vec<String>,
 }
 
-/// The health of a cluster, as one node judges it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClusterHealth {
-    /// That node.
-    pub node_id: i32,
-    /// Whether it leads. Other nodes do not know the state of the controllers.
-    pub is_complete: bool,
-    /// The problems, in the order of their kinds.
-    pub problems: Vec<HealthProblem>,
-    /// The state of the controller's moves in one line, while an operation is requested. Only the leader knows it.
-    #[serde(default)]
-    pub moves: Option<String>,
-    /// The directories of the problem `failed_log_dirs`, on the node that has found it.
-    #[serde(skip)]
-    pub failed_dirs: FailedLogDirs,
-}
-
 /// Whether this is the view of `yakt observe`, which is not a member of the quorum.
 fn is_observer(view: &ReadContext<'_>) -> bool {
     view.quorum.node_id < 0
 }
 
-impl ClusterHealth {
+impl HealthAssessment {
     /// `healthy`, or the severity of the worst problem: `warning` or `critical`.
     pub fn status(&self) -> &'static str {
         let worst_severity = self.problems.iter().map(|problem| problem.severity).max();

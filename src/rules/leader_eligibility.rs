@@ -59,7 +59,7 @@ pub struct TopicElectionConfig {
 impl<'a> LeaderEligibility<'a> {
     /// The brokers in their current state.
     pub fn of(ctx: &'a DecisionContext<'a>) -> Self {
-        let (features, settings) = (ctx.image.features(), ctx.settings.added());
+        let (features, settings) = (ctx.image.features(), ctx.settings);
         Self {
             ctx,
             metadata_version: metadata_version(ctx.image),
@@ -71,7 +71,7 @@ impl<'a> LeaderEligibility<'a> {
             chosen_broker: None,
             is_requested: false,
             compares_logs: settings.compares_logs,
-            log_comparison_wait_ms: settings.log_comparison_wait_ms,
+            log_comparison_wait_ms: Some(settings.log_comparison_wait_ms).filter(|ms| *ms >= 0),
             remaining_wait_ms: Cell::new(None),
             should_ignore_plans: false,
             config_layers: OnceCell::new(),

@@ -312,7 +312,7 @@ pub(crate) fn is_directory_replaced(
     // A running leader checks the log of each replica in its ISR.
     let is_checked_by_leader = partition.leader.is_some() && partition.isr.contains(&broker);
     let has_other_replicas = partition.replicas.len() > 1;
-    ctx.settings.added().compares_logs
+    ctx.settings.compares_logs
         && has_other_replicas
         && is_old_directory_gone
         && !is_checked_by_leader

@@ -17,8 +17,6 @@ use crate::ids::BrokerId;
 use crate::image::{PartitionCursor, PartitionView};
 use crate::records::{NoOpRecord, Record};
 
-pub use crate::released::rule_functions::{elect_leaderless, elect_unclean};
-
 /// Most elections in one run of an election task (`maxElectionsPerImbalance`, 4.3.1).
 pub const ELECTIONS_PER_RUN_MAX: usize = 1_000;
 
@@ -66,7 +64,7 @@ pub fn fence_silent(ctx: &DecisionContext<'_>) -> Option<Decision<()>> {
 /// unfenced (`ReplicationControlManager.handleBrokerUnfenced`, 4.4.0), in a single event. Here unfencing can
 /// be a [`BrokerChangePlan`] of many slices, and the leader may have failed between them. The response is
 /// where to continue, or `None` at the end. The eligibility then tells whether an election waits until a time limit.
-pub(crate) fn elect_leaderless_with(
+pub(crate) fn elect_leaderless(
     ctx: &DecisionContext<'_>,
     eligibility: &LeaderEligibility<'_>,
     from: PartitionCursor,
@@ -103,7 +101,7 @@ pub fn elect_preferred(
 
 /// Holds unclean elections for partitions without a leader where the topic allows it. The response is where
 /// to continue, or `None` at the end. The eligibility then tells whether an election waits.
-pub(crate) fn elect_unclean_with(
+pub(crate) fn elect_unclean(
     ctx: &DecisionContext<'_>,
     eligibility: &LeaderEligibility<'_>,
     from: PartitionCursor,
@@ -214,6 +212,20 @@ mod tests {
         fn(&DecisionContext<'_>, PartitionCursor) -> Decision<Option<PartitionCursor>>;
 
     #[track_caller]
+    fn leaderless_elections(
+        ctx: &DecisionContext<'_>,
+        from: PartitionCursor,
+    ) -> Decision<Option<PartitionCursor>> {
+        elect_leaderless(ctx, &LeaderEligibility::of(ctx), from)
+    }
+
+    fn unclean_elections(
+        ctx: &DecisionContext<'_>,
+        from: PartitionCursor,
+    ) -> Decision<Option<PartitionCursor>> {
+        elect_unclean(ctx, &LeaderEligibility::of(ctx), from)
+    }
+
     fn assert_task_records(fixture: &mut TestCluster, task: BackgroundTask, expected: &[&str]) {
         let decision = task(&fixture.decision_context(0), PartitionCursor::default());
         assert_eq!(
@@ -320,8 +332,8 @@ mod tests {
             .with_partition_state("a", 2, &[3], 3, &[])
             .with_fenced_brokers(&[2])
             .clear_records();
-        assert_task_records(&mut fixture, elect_leaderless, &["a-0 isr=[1] leader=1 elr=[2]"]);
-        assert_task_records(&mut fixture, elect_leaderless, &[]);
+        assert_task_records(&mut fixture, leaderless_elections, &["a-0 isr=[1] leader=1 elr=[2]"]);
+        assert_task_records(&mut fixture, leaderless_elections, &[]);
     }
 
     /// The leader must remain responsive with any number of partitions.
@@ -335,10 +347,11 @@ mod tests {
             .with_partition_state("a", 0, &[1], -1, &[])
             .with_partition_state("a", last_index, &[1], -1, &[])
             .clear_records();
-        let decision = elect_leaderless(&fixture.decision_context(0), PartitionCursor::default());
+        let decision =
+            leaderless_elections(&fixture.decision_context(0), PartitionCursor::default());
         let next_cursor = fixture.apply_decision(decision).expect("one is left to look at");
         assert_eq!(fixture.take_records(), ["a-0 leader=1"]);
-        let decision = elect_leaderless(&fixture.decision_context(0), next_cursor);
+        let decision = leaderless_elections(&fixture.decision_context(0), next_cursor);
         assert_eq!(fixture.apply_decision(decision), None);
         assert_eq!(fixture.take_records(), [format!("a-{last_index} leader=1")]);
     }
@@ -372,19 +385,23 @@ mod tests {
                 .with_partition_state("b", 0, &[1], -1, &[])
                 .with_fenced_brokers(&[1])
         };
-        assert_task_records(&mut fixture().clear_records(), elect_unclean, &[]);
+        assert_task_records(&mut fixture().clear_records(), unclean_elections, &[]);
         let mut unclean_fixture = fixture()
             .with_config(ConfigResource::topic("b"), UNCLEAN_LEADER_ELECTION_ENABLE, "true")
             .clear_records();
         assert_task_records(
             &mut unclean_fixture,
-            elect_unclean,
+            unclean_elections,
             &["b-0 isr=[2] leader=2 recovery=1"],
         );
         let mut cluster_wide = fixture()
             .with_config(ConfigResource::cluster(), UNCLEAN_LEADER_ELECTION_ENABLE, "true")
             .with_config(ConfigResource::topic("b"), UNCLEAN_LEADER_ELECTION_ENABLE, "false")
             .clear_records();
-        assert_task_records(&mut cluster_wide, elect_unclean, &["a-0 isr=[2] leader=2 recovery=1"]);
+        assert_task_records(
+            &mut cluster_wide,
+            unclean_elections,
+            &["a-0 isr=[2] leader=2 recovery=1"],
+        );
     }
 }

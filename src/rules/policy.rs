@@ -30,12 +30,9 @@ use std::sync::Arc;
 
 use regex::bytes::RegexSet;
 
-use super::ReadContext;
 use super::cached_value::CachedValue;
 use super::config_keys::POLICY_PREFIXES;
-use super::stored_features::{StoredFeature, StoredState};
-use crate::features::gate;
-use crate::ids::BrokerId;
+use super::stored_features::StoredState;
 use crate::image::{ConfigurationImage, Image};
 use rule::PolicyRule;
 
@@ -47,9 +44,6 @@ pub const RULE_PREFIX: &str = POLICY_PREFIXES[0];
 pub const PROTECTED_PREFIX: &str = POLICY_PREFIXES[1];
 /// The name of the protection by name in metrics and in the log. No rule can have it.
 pub const PROTECTED_BY_NAME: &str = "(protected)";
-/// Controllers that enforce rules list this feature in their registration. It is never finalized.
-pub const SUPPORT_FEATURE: &str = "yakt.policy.version";
-
 /// The warning for a migration to Apache's controllers.
 pub const MIGRATION_WARNING: &str = "this cluster has topic policies or protected topics. Kafka's controllers keep \
     them in the metadata, but do not enforce them: protected topics can be deleted";
@@ -158,31 +152,6 @@ pub fn stored_modes(image: &Image) -> BTreeMap<&str, PolicyMode> {
         }
     }
     modes
-}
-
-/// The voters whose release does not enforce rules. `None` if the metadata.version has no registrations of controllers,
-/// so that their releases are unknown.
-pub fn outdated_voters(view: &ReadContext<'_>) -> Option<Vec<BrokerId>> {
-    StoredFeature::Policy.outdated_voters(view)
-}
-
-/// Works like `outdated_voters`, but for any of the features that only YAKt's controllers list.
-pub fn voters_without_feature(view: &ReadContext<'_>, feature: &str) -> Option<Vec<BrokerId>> {
-    // A program that follows Apache's controllers is not a node of their quorum, and has nothing to upgrade.
-    if view.quorum.node_id < 0 {
-        return Some(Vec::new());
-    }
-    let has_registrations =
-        view.image.features().metadata_version() >= Some(gate::CONTROLLER_REGISTRATION);
-    let enforces = |id: &BrokerId| {
-        *id == view.settings.node_id
-            || view
-                .image
-                .controller(*id)
-                .is_some_and(|controller| controller.supports(feature).is_some())
-    };
-    let voters = view.quorum.voters.iter().map(|voter| voter.id);
-    has_registrations.then(|| voters.filter(|id| !enforces(id)).collect())
 }
 
 /// The stored keys with this prefix, without it.

@@ -10,6 +10,8 @@ pub(crate) mod log_search;
 mod packed_queries;
 mod partition_map;
 mod replica_log;
+#[cfg(test)]
+mod testing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,8 +25,6 @@ use super::leader_eligibility::is_online;
 use crate::ids::{BrokerEpoch, BrokerId, Epoch, PartitionIndex, TopicId};
 use crate::image::{Image, PartitionView};
 use crate::time_and_random::Ticks;
-
-pub use crate::released::log_answers::{LogAnswer, ReplicaLogEnd};
 
 /// An election waits this long for the answers of running replicas. A broker opens its listeners only after it is
 /// unfenced. The rest of 30 seconds is left for the commit.
@@ -69,7 +69,7 @@ pub struct ReplicaLogs {
 impl ReplicaLogs {
     /// The queries that are due, without those for brokers that are being asked already. Each
     /// part fits into one request.
-    pub(crate) fn due_queries_except(
+    pub(crate) fn due_queries(
         &self,
         image: &Image,
         busy_brokers: &BTreeSet<BrokerId>,
@@ -101,21 +101,6 @@ impl ReplicaLogs {
             }
         }
         queries
-    }
-
-    /// Stores the results of queries that were made from this image, and drops the outdated ones of this broker. Returns
-    /// whether an election would see a difference.
-    pub(crate) fn add_results(
-        &mut self,
-        image: &Image,
-        broker: BrokerId,
-        results: impl IntoIterator<Item = (LogQuery, QueryResult)>,
-        now: Ticks,
-    ) -> bool {
-        let Some(registration) = image.broker(broker) else { return false };
-        let has_changed = self.add_partial_results((broker, registration.epoch), results, now);
-        self.finish_round(image, broker, now);
-        has_changed
     }
 
     /// Stores results of this process of a broker. It does not visit the other answers, of which
@@ -211,8 +196,14 @@ mod tests {
         let (broker, topic_id) = (BrokerId(1), topic_id("a"));
         let add_answer = |logs: &mut ReplicaLogs, index, epoch| {
             let query = LogQuery { topic_id, index, leader_epoch: 0, compared_epoch: Some(epoch) };
-            let answer = LogAnswer::End(ReplicaLogEnd { epoch: Some(9), offset: 100 });
-            logs.add_answers(&image, broker, [(query, answer)], Ticks(0));
+            let earlier_epochs = [(epoch, Default::default())].into();
+            let log = ReplicaLog {
+                end_offset: 100,
+                last_epoch: Some(9),
+                earlier_epochs,
+                ..ReplicaLog::default()
+            };
+            logs.add_results(&image, broker, [(query, Ok(log))], Ticks(0));
         };
         let mut before = ReplicaLogs::default();
         add_answer(&mut before, 1, 3);

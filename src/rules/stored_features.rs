@@ -3,31 +3,31 @@
 //! Kafka's records have no room for it, so it is the configuration of broker 2147483647, which does not exist. Brokers
 //! neither apply nor describe that resource. Backups and Apache's controllers keep it without knowing it.
 //!
-//! Releases before 0.3.0 read the same keys from the defaults for all brokers, and Apache's controllers let an operator
-//! set them only there. So [`StoredState`] reads both places, and the active controller moves each key to the place that
-//! all voters read. A key that is in both has the value of the defaults, which is the later one.
+//! Releases before 0.3.0 stored the same keys among the defaults for all brokers, and Apache's controllers let an operator
+//! set them only there. So [`StoredState`] reads both places, and the active controller moves each key to its own. A key
+//! that is in both has the value of the defaults, which is the later one.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use super::config_keys::POLICY_PREFIXES;
 use super::maintenance::demotions;
-use super::{ReadContext, moves, policy, undersized_topics};
-use crate::features::gate;
+use super::{moves, undersized_topics};
 use crate::ids::{BrokerId, ConfigResource, Offset};
 use crate::image::{ConfigurationImage, Image};
-use crate::records::current::MetadataRecord;
 use crate::records::{ConfigRecord, Record};
 
 /// The beginning of all keys.
 const KEY_PREFIX: &str = "yakt.";
-/// Controllers that read [`OWN_RESOURCE`] list this feature in their registration. It is never finalized.
-pub(crate) const STORAGE_FEATURE: &str = "yakt.storage.version";
+/// The features that each controller lists in its registration. They are never finalized. Leaders up to 0.7.0 take a voter
+/// without them for a release that knows neither this state nor its place.
+pub(crate) const CONTROLLER_FEATURES: [&str; 3] =
+    ["yakt.demotion.version", "yakt.policy.version", "yakt.storage.version"];
 /// Most bytes that one batch moves. Each key also counts [`RECORD_PAIR_BYTES`], which limits the number of records.
 const RELOCATION_BYTES_MAX: usize = 1024 * 1024;
 const RECORD_PAIR_BYTES: usize = 256;
 
-/// The place of the state once all voters read it.
+/// The place of the state.
 pub(crate) static OWN_RESOURCE: LazyLock<ConfigResource> =
     LazyLock::new(|| ConfigResource::broker(BrokerId(i32::MAX)));
 static DEFAULTS: LazyLock<ConfigResource> = LazyLock::new(ConfigResource::cluster);
@@ -59,8 +59,6 @@ pub(crate) struct StoredFeatureRow {
     /// Whether `yakt hand-back` deletes it. Apache's controllers ignore it, and it would take effect again after a later
     /// migration to YAKt.
     pub(crate) ends_with_migration: bool,
-    /// Controllers that it needs list this feature in their registration. It is never finalized.
-    pub(crate) controller_feature: &'static str,
 }
 
 impl StoredFeature {
@@ -77,8 +75,6 @@ impl StoredFeature {
                 is_described: true,
                 is_restored: false,
                 ends_with_migration: true,
-                // Its last keys came with the release that has demotions.
-                controller_feature: demotions::DEMOTION_FEATURE,
             },
             Self::Policy => StoredFeatureRow {
                 has_key: |key| POLICY_PREFIXES.iter().any(|prefix| key.starts_with(prefix)),
@@ -86,7 +82,6 @@ impl StoredFeature {
                 is_described: true,
                 is_restored: true,
                 ends_with_migration: false,
-                controller_feature: policy::SUPPORT_FEATURE,
             },
             Self::Demotions => StoredFeatureRow {
                 has_key: |key| demotions::parse_key(key).is_some(),
@@ -94,7 +89,6 @@ impl StoredFeature {
                 is_described: true,
                 is_restored: false,
                 ends_with_migration: true,
-                controller_feature: demotions::DEMOTION_FEATURE,
             },
             Self::UndersizedTopics => StoredFeatureRow {
                 has_key: |key| undersized_topics::parse_key(key).is_some(),
@@ -102,8 +96,6 @@ impl StoredFeature {
                 is_described: false,
                 is_restored: false,
                 ends_with_migration: true,
-                // A leader that does not know a mark leaves it to the next one, so no voter has to be upgraded first.
-                controller_feature: STORAGE_FEATURE,
             },
         }
     }
@@ -116,11 +108,6 @@ impl StoredFeature {
     /// The feature that has this key.
     pub(crate) fn of_key(key: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|feature| (feature.row().has_key)(key))
-    }
-
-    /// The voters whose release does not know it. `None` if their releases are unknown.
-    pub(crate) fn outdated_voters(self, view: &ReadContext<'_>) -> Option<Vec<BrokerId>> {
-        policy::voters_without_feature(view, self.row().controller_feature)
     }
 }
 
@@ -171,24 +158,16 @@ impl<'a> StoredState<'a> {
 
     /// The record that sets or deletes a key, unless the key has this value already.
     pub(crate) fn change(self, key: &str, value: Option<String>) -> Option<Record> {
-        let has_key = |config: Option<&ConfigurationImage>| {
-            config.is_some_and(|config| config.get(key).is_some())
-        };
-        let is_own =
-            !has_key(self.defaults) && (has_key(self.own_config) || self.is_own_resource_read());
-        let resource = if is_own { &*OWN_RESOURCE } else { &*DEFAULTS };
+        // A key among the defaults would hide the change until it is moved.
+        let is_misplaced = self.defaults.is_some_and(|config| config.get(key).is_some());
+        let resource = if is_misplaced { &*DEFAULTS } else { &*OWN_RESOURCE };
         (self.get(key) != value.as_deref()).then(|| config_record(resource, key, value))
     }
 
-    /// The records that move keys to the place that all voters read. What exceeds one batch is left for the next call.
+    /// The records that move keys from the defaults to their own place. What exceeds one batch is left for the next call.
     pub(crate) fn relocation_records(self) -> Vec<Record> {
-        let (misplaced_config, from, to) = if self.is_own_resource_read() {
-            (self.defaults, &*DEFAULTS, &*OWN_RESOURCE)
-        } else {
-            (self.own_config, &*OWN_RESOURCE, &*DEFAULTS)
-        };
         let entries =
-            misplaced_config.into_iter().flat_map(|config| config.entries_with_prefix(KEY_PREFIX));
+            self.defaults.into_iter().flat_map(|config| config.entries_with_prefix(KEY_PREFIX));
         let (mut records, mut bytes) = (Vec::new(), 0);
         for (key, _) in entries.filter(|(key, _)| StoredFeature::of_key(key).is_some()) {
             let value = self.get(key);
@@ -196,8 +175,8 @@ impl<'a> StoredState<'a> {
             if bytes > RELOCATION_BYTES_MAX {
                 break;
             }
-            records.push(config_record(to, key, value.map(str::to_owned)));
-            records.push(config_record(from, key, None));
+            records.push(config_record(&OWN_RESOURCE, key, value.map(str::to_owned)));
+            records.push(config_record(&DEFAULTS, key, None));
         }
         records
     }
@@ -215,24 +194,12 @@ impl<'a> StoredState<'a> {
         records.append(&mut throttle_records);
         records
     }
-
-    /// Whether all voters have registered with a release that reads [`OWN_RESOURCE`].
-    fn is_own_resource_read(self) -> bool {
-        let features = self.image.features();
-        let reads = |id| {
-            let registration = self.image.controller(id);
-            registration.is_some_and(|controller| controller.supports(STORAGE_FEATURE).is_some())
-        };
-        features.metadata_version() >= Some(gate::CONTROLLER_REGISTRATION)
-            && !features.voters().is_empty()
-            && features.voters().iter().all(|voter| reads(voter.id))
-    }
 }
 
 /// Whether these records only move keys from one place to the other, which changes no state.
-pub(crate) fn is_relocation(records: &[MetadataRecord]) -> bool {
-    let is_move = |pair: &[MetadataRecord]| match pair {
-        [MetadataRecord::Config(set), MetadataRecord::Config(deletion)] => {
+pub(crate) fn is_relocation(records: &[Record]) -> bool {
+    let is_move = |pair: &[Record]| match pair {
+        [Record::Config(set), Record::Config(deletion)] => {
             set.name == deletion.name
                 && set.value.is_some()
                 && deletion.value.is_none()

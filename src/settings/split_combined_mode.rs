@@ -13,8 +13,6 @@ use crate::ids::{BrokerId, Endpoint};
 use crate::sockets::LOCALHOST;
 use crate::text_normalization::distinct_list;
 
-pub use crate::released::functions::split;
-
 /// The default difference between the id of the broker and that of the controller. It keeps the ids unique if
 /// the files of all nodes of a cluster are split separately.
 const BROKER_ID_OFFSET: i32 = 100;
@@ -43,6 +41,8 @@ pub enum NewNodeId {
 /// The two configurations.
 #[derive(Debug)]
 pub struct SplitConfig {
+    /// How a new cluster would start.
+    pub(crate) first_start: FirstStart,
     /// The file for YAKt.
     pub controller: Vec<u8>,
     /// Its `node.id`.
@@ -73,11 +73,8 @@ pub(crate) enum FirstStart {
 /// Changed keys with their new value; `None` removes the key.
 type KeyReplacements = BTreeMap<&'static str, Option<String>>;
 
-/// Works like `split`, with the way in which a new cluster would start.
-pub(crate) fn split_with_first_start(
-    text: &[u8],
-    new_id: NewNodeId,
-) -> anyhow::Result<(SplitConfig, FirstStart)> {
+/// Splits the contents of a file.
+pub fn split(text: &[u8], new_id: NewNodeId) -> anyhow::Result<SplitConfig> {
     let text = letters(text)?;
     let properties: BTreeMap<String, String> =
         lines(&text)?.into_iter().filter_map(|line| line.entry).collect();
@@ -183,7 +180,8 @@ pub(crate) fn split_with_first_start(
         (AUTO_JOIN, None),
         ("controller.quorum.bootstrap.servers", Some(servers.clone())),
     ]);
-    let configs = SplitConfig {
+    Ok(SplitConfig {
+        first_start,
         controller: apply_changes(&text, &controller_changes)?,
         controller_id,
         broker: apply_changes(&text, &broker_changes)?,
@@ -191,8 +189,7 @@ pub(crate) fn split_with_first_start(
         log_dirs: distinct_list(log_dirs).map(PathBuf::from).collect(),
         metadata_dir: PathBuf::from(metadata_dir),
         controllers: servers,
-    };
-    Ok((configs, first_start))
+    })
 }
 
 /// The first start of a controller with these bootstrap servers and listeners.
@@ -394,10 +391,9 @@ num.partitions=3";
                 "process.roles=broker,controller\nnode.id=2\ncontroller.quorum.{quorum}\n\
                  listeners=PLAINTEXT://:9092,C://{listener}\ncontroller.listener.names=C\n"
             );
-            let (configs, actual) =
-                split_with_first_start(file.as_bytes(), NewNodeId::Broker(None)).expect(quorum);
+            let configs = split(file.as_bytes(), NewNodeId::Broker(None)).expect(quorum);
             let controller = bytes_to_text(&configs.controller);
-            assert_eq!(actual, first_start, "{file}");
+            assert_eq!(configs.first_start, first_start, "{file}");
             assert_eq!(controller.contains("=http://127.0.0.1:15002\n"), has_port, "{file}");
             assert_eq!(controller.contains(AUTO_JOIN), first_start != Run, "{file}");
         }

@@ -169,6 +169,6 @@ fn note_denied_broker(context: &WireContext, state: &PublishedState, kafka_reque
             denied_at: context.clock.ticks(),
             end_offset: state.image.end_offset(),
         };
-        context.observations().broker_logins.note_denied(broker, client, fetch);
+        context.observations.broker_logins.note_denied(broker, client, fetch);
     }
 }

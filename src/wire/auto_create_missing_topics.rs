@@ -39,7 +39,7 @@ const PENDING_TOPICS_MAX: usize = 1_000;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Asks the unfenced Kafka brokers.
-pub(crate) trait RunningBrokers: Send + Sync {
+pub trait RunningBrokers: Send + Sync {
     /// The settings by what they have reported so far, and the cause if none has and a request has failed. It starts the
     /// requests that are due.
     fn creation_settings(&self, image: &Image) -> (CreationSettings, Option<String>);

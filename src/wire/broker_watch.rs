@@ -152,11 +152,7 @@ impl BrokerWatch {
         let listeners = listeners_at_address(&self.resolver, from, &end_points).await;
         let (results, stream) = connect_to_listeners(&listeners).await;
         if end_points.len() <= LISTENERS_MAX {
-            self.context.observations().broker_listeners.note_check(
-                (broker, epoch),
-                from,
-                &results,
-            );
+            self.context.observations.broker_listeners.note_check((broker, epoch), from, &results);
         }
         let Some(mut stream) = stream else {
             lock(&self.connections).set_listeners(broker, epoch, Vec::new());
@@ -192,7 +188,7 @@ impl BrokerWatch {
     ) {
         sleep(PROBE_DELAYS.iter().sum()).await;
         if probe_listeners(listeners).await == Some(ProbeResult::Refused) {
-            self.context.observations().ended_processes.note(broker, epoch);
+            self.context.observations.ended_processes.note(broker, epoch);
         }
     }
 
@@ -203,7 +199,7 @@ impl BrokerWatch {
         epoch: BrokerEpoch,
         listeners: &[SocketAddr],
     ) {
-        let known_listeners = &self.context.observations().broker_listeners;
+        let known_listeners = &self.context.observations.broker_listeners;
         if !known_listeners.have_accepted(broker, epoch) {
             return;
         }

@@ -33,13 +33,8 @@ pub struct WireContext {
     pub clock: Arc<dyn Clock>,
     /// The metrics.
     pub metrics: Arc<Metrics>,
-}
-
-impl WireContext {
     /// Where connections note what they see of brokers.
-    pub(super) fn observations(&self) -> &Arc<NodeObservations> {
-        self.metrics.node_observations()
-    }
+    pub observations: Arc<NodeObservations>,
 }
 
 /// The context of a read for this request.

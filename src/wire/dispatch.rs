@@ -62,8 +62,8 @@ pub struct Dispatcher {
 }
 
 impl Dispatcher {
-    /// Works like `new`, with a source of the brokers' settings for the automatic creation of topics.
-    pub(crate) fn with_brokers(
+    /// A dispatcher with a new memory budget, and a source of the brokers' settings for the automatic creation of topics.
+    pub fn new(
         context: WireContext,
         security: ConnectionSecurity,
         brokers: Option<Arc<dyn RunningBrokers>>,
@@ -80,7 +80,7 @@ impl Dispatcher {
                 .then(|| BrokerWatch::new(context.clone())),
             controller_access: ControllerAccess::new(security.name_resolver().clone()),
             rejections: RejectionLog::new(
-                Arc::clone(context.observations()),
+                Arc::clone(&context.observations),
                 Arc::clone(&context.clock),
             ),
             context,

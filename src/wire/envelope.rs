@@ -24,8 +24,6 @@ use super::frame::{RequestFrameHeader, ResponseFrameHeader};
 use super::outcome::RequestOutcome;
 use super::pending_request::ResponseFormat;
 
-pub use crate::released::request_functions::put_envelope as put;
-
 /// Longest principal: two of Kafka's longest strings and the encoding around them. Unknown tagged fields
 /// could fill a longer one, and would need many times that memory when decoded.
 const PRINCIPAL_BYTES_MAX: usize = 66 * 1024;
@@ -134,7 +132,7 @@ pub fn error_reason(outcome: &RequestOutcome) -> Option<Refusal> {
     }
 }
 
-/// Works like `put`, also for a version that Kafka 4.0 has removed.
+/// Appends the envelope's response with the embedded one, also in a version that Kafka 4.0 has removed.
 pub(crate) fn encode_versioned_response(
     inner_header: ResponseFrameHeader,
     outcome: &RequestOutcome,

@@ -28,8 +28,6 @@ use super::outcome::RequestOutcome;
 use super::pending_request::{RequestStage, ShutdownPolicy};
 use super::read_turns::{ReadLine, ReadLines, ReadSender, request_items};
 
-pub use crate::released::request_functions::{READ_AT_ONCE_PARTITIONS_MAX, READS_ASIDE_MAX};
-
 /// The first requests of clients. They wait for a cluster that is about to start.
 const BOOTSTRAP_APIS: [ApiKey; 2] = [ApiKey::Metadata, ApiKey::DescribeCluster];
 

@@ -6,7 +6,7 @@ use std::process::Command;
 use testkit::node::Node;
 use yakt::api::yakt_only::{YaktRequest, YaktResponse};
 use yakt::controller::forwarded_request_codec::{
-    CHANGE_KEY, COMMAND_VERSION, put_change, take_done,
+    CHANGE_KEY, COMMAND_VERSION, encode_change, take_done,
 };
 use yakt::rules::Caller;
 
@@ -177,7 +177,7 @@ fn http_only_request_sent_as_cli_command_requires_cluster_action() {
     let keys = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:admin";
     let node = start_standalone(directory.path(), "info", keys);
     let body =
-        put_change(testkit::node::CLUSTER, &Caller::internal(), &YaktRequest::Nothing).unwrap();
+        encode_change(testkit::node::CLUSTER, &Caller::internal(), &YaktRequest::Nothing).unwrap();
     let header = [CHANGE_KEY, COMMAND_VERSION, 0, 1, -1].map(i16::to_be_bytes).concat();
     let response = node.send_frame([&header[..], &body].concat().into()).slice(4..);
     let refusal = YaktResponse::of(take_done(response).unwrap().1).unwrap_err();

@@ -117,16 +117,18 @@ fn recorded_fetches_match_kafka() {
         let partition = expected.responses.first().map(|topic| topic.partitions[0].clone());
         let partition = partition.unwrap_or_default();
         let state = state_from_response(&partition);
-        let actual = match fetch::decide(&request, &state, &fetch_context(frame.version)) {
-            FetchDecision::Answer(response)
-            | FetchDecision::Park(response, _)
-            | FetchDecision::Hold(response, _) => response,
-            FetchDecision::Records { response, offset, bytes_max, .. } => {
-                let batches = state.log.slice(offset, bytes_max).unwrap();
-                fetch::with_records(response, metadata_log::join(&batches))
-            }
-            other => panic!("{}: {other:?}", frame.name),
-        };
+        let actual =
+            match fetch::decide_fetch(&request, &state, &fetch_context(frame.version), None) {
+                FetchDecision::Answer(response)
+                | FetchDecision::Refuse(response, 0, _)
+                | FetchDecision::Park(response, _)
+                | FetchDecision::Hold(response, _) => response,
+                FetchDecision::Records { response, offset, bytes_max, .. } => {
+                    let batches = state.log.slice(offset, bytes_max).unwrap();
+                    fetch::with_records(response, metadata_log::join(&batches))
+                }
+                other => panic!("{}: {other:?}", frame.name),
+            };
         let actual = with_kafka_offsets(actual, &partition);
         assert_eq!(actual, expected, "{}", frame.name);
         assert_eq!(
@@ -203,7 +205,8 @@ fn recorded_snapshot_fetches_match_kafka() {
         if !frame.name.contains("unknown") {
             state.snapshots = Arc::new(vec![Arc::new(snapshot_file(id, &content))]);
         }
-        match fetch_snapshot::decide(&request, &state, &fetch_context(frame.version)) {
+        match fetch_snapshot::decide_snapshot_fetch(&request, &state, &fetch_context(frame.version))
+        {
             fetch_snapshot::FetchSnapshotDecision::Piece {
                 response,
                 snapshot,
@@ -219,7 +222,10 @@ fn recorded_snapshot_fetches_match_kafka() {
                     frame.name
                 );
             }
-            fetch_snapshot::FetchSnapshotDecision::Answer(actual) if expected.error_code > 0 => {
+            fetch_snapshot::FetchSnapshotDecision::Answer(actual)
+            | fetch_snapshot::FetchSnapshotDecision::Refuse(actual, _)
+                if expected.error_code > 0 =>
+            {
                 assert_eq!(
                     encode_message(&actual, frame.version),
                     frame.response,

@@ -7,7 +7,7 @@ use kafka_protocol::messages::{MetadataRequest, TopicName};
 use serde_json::{Value, json};
 use testkit::node::{CLUSTER, Node, three_voter_configs};
 use yakt::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest, YaktResponse};
-use yakt::controller::forwarded_request_codec::{CHANGE_KEY, put_change, take_done};
+use yakt::controller::forwarded_request_codec::{CHANGE_KEY, encode_change, take_done};
 use yakt::rules::Caller;
 use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
@@ -253,15 +253,18 @@ fn policy_change_needs_alter_and_alter_configs() {
         };
         let request =
             PolicyRequest { action: PolicyAction::Clear, is_dry_run: false, listing: None };
-        let body = put_change(CLUSTER, &caller, &YaktRequest::Policy(request)).unwrap();
+        let body = encode_change(CLUSTER, &caller, &YaktRequest::Policy(request)).unwrap();
         let (host, port) = node.kafka_address().rsplit_once(':').unwrap();
         let (security, server) = (
             ConnectionSecurity::load(&Settings::default()).unwrap(),
             (host.to_owned(), port.parse().unwrap()),
         );
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let response =
-            runtime.block_on(yakt::quorum::ask_at(&security, &server, CHANGE_KEY, &body)).unwrap();
+        let response = runtime
+            .block_on(yakt::quorum::send_versioned_request(
+                &security, &server, CHANGE_KEY, 0, &body,
+            ))
+            .unwrap();
         YaktResponse::of(take_done(response).unwrap().1).is_ok()
     };
     for (principal, operation) in [

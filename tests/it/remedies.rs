@@ -4,9 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use kafka_protocol::messages::{
-    BrokerRegistrationRequest, ControllerRegistrationRequest, MetadataRequest,
-};
+use kafka_protocol::messages::{BrokerRegistrationRequest, MetadataRequest};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use testkit::node::{CLUSTER, Node, encode_request, three_voter_configs};
@@ -387,25 +385,6 @@ fn unreadable_policy_is_explained_and_replaced() {
     fs::write(root.path().join("rules"), "a.partitions=..2\n").unwrap();
     output_of(root.path(), &format!("{command} --file rules --yes"));
     wait_until_healthy(&node);
-}
-
-#[test]
-fn upgraded_voter_enforces_the_policy() {
-    let (roots, (configs, _)) = ([(); 3].map(|()| temp_directory()), three_voter_configs());
-    let start =
-        |index: usize| Node::spawn(Path::new(YAKT), roots[index].path(), "info", &configs[index]);
-    let [first, _second, third] = [0, 1, 2].map(start);
-    wait_until_healthy(&first);
-    fs::write(roots[0].path().join("rules"), "a.partitions=..2\n").unwrap();
-    let store = ["policy", first.kafka_address(), "--file", "rules", "--yes"];
-    wait_until(|| yakt_command(roots[0].path(), &store).output().unwrap().status.success());
-    third.stop();
-    // A release without policies registers without their feature.
-    let old_release = ControllerRegistrationRequest::default().with_controller_id(3);
-    wait_until(|| first.send_request(&old_release, 0).error_code == 0);
-    wait_for_remedy(&first, "upgrade_controllers", &[3]);
-    let _third = start(2);
-    wait_until_healthy(&first);
 }
 
 #[test]

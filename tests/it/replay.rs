@@ -54,8 +54,8 @@ fn assert_matches_snapshot(image: &Image, release: &str, end: i64, epoch: i32) {
     let kafka_batches = recorded_snapshot(release, end, epoch);
     let expected: Vec<Record> =
         kafka_batches.iter().flat_map(|batch| batch.decode().unwrap()).collect();
-    let actual: Vec<Record> = image.records().collect();
-    let restored_records = load_image(release, end, epoch).records().collect();
+    let actual: Vec<Record> = image.snapshot_records().collect();
+    let restored_records = load_image(release, end, epoch).snapshot_records().collect();
     for records in [&expected, &actual, &restored_records] {
         assert!(records.iter().map(snapshot_section).is_sorted(), "groups stand in Kafka's order");
     }

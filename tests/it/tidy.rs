@@ -203,7 +203,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
 ];
 
 /// These modules connect the others, so they may import everything.
-const WIRING_MODULES: &[&str] = &["cli", "embedded", "main", "lib", "released"];
+const WIRING_MODULES: &[&str] = &["cli", "embedded", "main", "lib"];
 
 #[test]
 fn modules_import_only_allowed_modules() {
@@ -229,13 +229,11 @@ fn forbidden_imports<'a>(module: &'a str, code: &'a str) -> impl Iterator<Item =
         .map(|(_, allowed_modules)| *allowed_modules);
     let allowed_modules =
         allowed_modules.unwrap_or_else(|| panic!("{module} has no row in MAY_IMPORT"));
-    let code_without_re_exports = code.replace("pub use crate::released::", "pub use ");
-    let modules =
-        imported_modules(&code_without_re_exports).into_iter().filter(move |other_module| {
-            other_module != module
-                && !BASE_MODULES.contains(&other_module.as_str())
-                && !allowed_modules.contains(&other_module.as_str())
-        });
+    let modules = imported_modules(code).into_iter().filter(move |other_module| {
+        other_module != module
+            && !BASE_MODULES.contains(&other_module.as_str())
+            && !allowed_modules.contains(&other_module.as_str())
+    });
     let reserved_imports = RESERVED
         .iter()
         .filter(move |(import, permitted_modules)| {
@@ -320,34 +318,6 @@ fn import_check_finds_forbidden_imports() {
     assert_eq!(violations("rules", "let x = crate::feed::Published::new();"), ["feed"]);
     assert_eq!(violations("rules", "// tokio::spawn is not for us"), Vec::<String>::new());
     assert_eq!(violations("feed", "openraft::Raft::new()"), ["openraft"]);
-    assert_eq!(violations("feed", "use crate::released::records::Record;"), ["released"]);
-    assert_eq!(violations("feed", "pub use crate::released::paths::a;"), Vec::<String>::new());
-}
-
-/// These calls return the released `Record`, which omits what later versions of Kafka add.
-const RELEASED_READERS: &[&str] = &[
-    "(Record::decode(",
-    " Record::decode(",
-    ".decode()",
-    ".decoded()",
-    ".read_since(",
-    "image.records()",
-    "visible().records()",
-    "epoch_jump_records(",
-];
-
-#[test]
-fn readers_of_the_log_use_its_own_record_type() {
-    let mut violations = Vec::new();
-    for file in source_files() {
-        if is_test_code(&file) || top_level_module(&file) == "released" {
-            continue;
-        }
-        let code = strip_test_modules(&read_file(&file));
-        let calls = RELEASED_READERS.iter().filter(|it| code.contains(*it));
-        violations.extend(calls.map(|call| format!("{} must not call {call}", file.display())));
-    }
-    assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 
 #[test]
@@ -426,21 +396,9 @@ fn whole_files_are_read_with_a_size_limit() {
     assert!(violations.is_empty(), "use files::read_small_file: {violations:#?}");
 }
 
-/// The only reads of `Metrics` beside its own page. Released types take the observations inside their metrics, and released
-/// programs report four conditions of a node by its gauges.
-const READS_OF_METRICS: &[(&str, &str)] = &[
-    ("controller/cluster_health_monitor.rs", "node_observations"),
-    ("controller/event_loop_metrics.rs", "node_observations"),
-    ("wire/context.rs", "node_observations"),
-    ("controller/cluster_health_monitor/local_evaluation.rs", "disk_free_bytes.get"),
-    ("controller/cluster_health_monitor/local_evaluation.rs", "disk_size_bytes.get"),
-    ("controller/cluster_health_monitor/local_evaluation.rs", "certificate_ends_ms.get"),
-    ("controller/cluster_health_monitor/local_evaluation.rs", "old_controllers_active.get"),
-];
-
 #[test]
 fn no_decision_reads_metrics() {
-    let getters = r"get|count|\w+_ms|heartbeats|refused_brokers|policy_violations|connections_closed|logins_failed|node_observations";
+    let getters = r"get|count|\w+_ms|policy_violations|connections_closed|logins_failed";
     let pattern = format!(r"(?-u)metrics(?:\(\))?\.((?:\w+(?:\(\w*\))?\.)*(?:{getters}))\(");
     let (pattern, mut reads) = (regex::Regex::new(&pattern).unwrap(), BTreeSet::new());
     for file in source_files().into_iter().filter(|file| !is_test_code(file)) {
@@ -452,9 +410,7 @@ fn no_decision_reads_metrics() {
             reads.extend(pattern.captures_iter(&code).map(|it| (name.clone(), it[1].to_owned())));
         }
     }
-    let allowed =
-        READS_OF_METRICS.iter().map(|(file, read)| ((*file).to_owned(), (*read).to_owned()));
-    assert_eq!(reads, allowed.collect(), "evidence belongs in `observations`");
+    assert!(reads.is_empty(), "evidence belongs in `observations`: {reads:?}");
 }
 
 /// These tools take `--topic` as a regular expression, so `orders.v1` also selects `orders-v1`. Only `--create` takes a name.

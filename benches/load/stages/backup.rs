@@ -13,7 +13,7 @@ use super::scale;
 use super::topics::{CREATE_ONE_TOPIC, Delete};
 use crate::background_command::BackgroundCommand;
 use crate::closed_loop::{LoadConfig, run_load};
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::plan::Workload;
 use crate::process;
 use crate::results::Results;
@@ -29,7 +29,7 @@ pub(super) async fn measure_backup(
 ) -> Result<()> {
     let subject = Subject::Yakt;
     let (mut cluster, _fake_brokers) =
-        start_with_brokers(env, subject, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start(env, subject, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
     scale::create_partitions(&mut cluster, PARTITIONS).await?;
     let (address, pid) = (cluster.nodes[0].address.clone(), cluster.nodes[0].pid());
     let work_dir = tempfile::tempdir_in(env.work_dir())?;

@@ -11,7 +11,7 @@ use testkit::cluster::{Cluster, Environment, Subject, quorum_state};
 
 use super::load::Bench;
 use super::topics::Allocate;
-use crate::fake_brokers::{Broker, start_with_brokers};
+use crate::fake_brokers::{Broker, start};
 use crate::plan::Workload;
 use crate::results::Results;
 use crate::stats::Samples;
@@ -47,7 +47,7 @@ pub(super) async fn measure_failover(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fake_brokers) = start_with_brokers(env, subject, NODES, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = start(env, subject, NODES, "", BROKERS).await?;
     let broker = fake_brokers.broker(0);
     let (rounds, early_rounds) = match subject {
         Subject::Yakt => (workload.failover_count, 3 * workload.failover_count),
@@ -78,8 +78,7 @@ pub(super) async fn measure_lan_failover(
     results: &mut Results,
 ) -> Result<()> {
     let subject = Subject::Yakt;
-    let (mut cluster, fake_brokers) =
-        start_with_brokers(env, subject, NODES, LAN_PROPERTIES, BROKERS).await?;
+    let (mut cluster, fake_brokers) = start(env, subject, NODES, LAN_PROPERTIES, BROKERS).await?;
     let broker = fake_brokers.broker(0);
     let mut bench = Bench::new(&mut cluster, workload).await?;
     let start = Instant::now();

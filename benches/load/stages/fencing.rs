@@ -17,7 +17,7 @@ use super::BROKERS;
 use super::topics::{Allocate, Assigned};
 use crate::canary::Canary;
 use crate::closed_loop::{LoadConfig, run_load};
-use crate::fake_brokers::{Broker, start_with_brokers};
+use crate::fake_brokers::{Broker, start};
 use crate::observer::Observer;
 use crate::results::Results;
 
@@ -41,7 +41,7 @@ pub(super) async fn measure_fencing(
     env: &Environment,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = start(env, subject, 1, "", BROKERS).await?;
     let client = cluster.connect().await?;
     let address = cluster.nodes[0].address.clone();
     let stopped_broker = fake_brokers.broker(SURVIVORS as usize);

@@ -12,7 +12,7 @@ use super::BROKERS;
 use super::scale::{LONG_SESSION_TIMEOUT, create_partitions};
 use super::topics::{CREATE_ONE_TOPIC, topic_name};
 use crate::closed_loop::Job;
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::plan::Workload;
 use crate::results::Results;
 use crate::stats::Samples;
@@ -31,7 +31,7 @@ pub(super) async fn measure_history(
     results: &mut Results,
 ) -> Result<()> {
     let (mut cluster, _fake_brokers) =
-        start_with_brokers(env, subject, 1, LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start(env, subject, 1, LONG_SESSION_TIMEOUT, BROKERS).await?;
     create_partitions(&mut cluster, PARTITIONS).await?;
     let mut client = cluster.connect().await?;
     let http_address = cluster.nodes[0].http_address().await?;

@@ -10,7 +10,7 @@ use testkit::cluster::{Environment, Subject};
 use super::BROKERS;
 use super::load::Bench;
 use super::topics::Allocate;
-use crate::fake_brokers::{Broker, start_with_brokers};
+use crate::fake_brokers::{Broker, start};
 use crate::idle_and_hostile_clients::{self, HostileClients};
 use crate::plan::Workload;
 use crate::process;
@@ -42,7 +42,7 @@ async fn measure_large_frames(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = start(env, subject, 1, "", BROKERS).await?;
     let client = cluster.connect().await?;
     let node = &cluster.nodes[0];
     // What a few ordinary requests make grow is not the attack's.
@@ -71,7 +71,7 @@ async fn measure_many_connections(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = start(env, subject, 1, "", BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     let (address, pid) = (&cluster.nodes[0].address, cluster.nodes[0].pid());
     let allocate = Allocate(fake_brokers.broker(0));

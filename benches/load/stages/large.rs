@@ -15,7 +15,7 @@ use testkit::http;
 use super::topics::CREATE_ONE_TOPIC;
 use super::{BROKERS, Stage, run_catching_panic_and_timeout, scale};
 use crate::canary::Canary;
-use crate::fake_brokers::{FakeBrokers, start_with_brokers};
+use crate::fake_brokers::{FakeBrokers, start};
 use crate::plan::Workload;
 use crate::process;
 use crate::results::Results;
@@ -44,8 +44,7 @@ impl<'a> LargeCluster<'a> {
     async fn start(env: &'a Environment) -> Result<Self> {
         // The brokers are simulated, and cannot report the sizes of their replicas.
         let properties = format!("{}yakt.moves.sizes=false\n", scale::LONG_SESSION_TIMEOUT);
-        let (cluster, fake_brokers) =
-            start_with_brokers(env, Subject::Yakt, 1, &properties, BROKERS).await?;
+        let (cluster, fake_brokers) = start(env, Subject::Yakt, 1, &properties, BROKERS).await?;
         Ok(Self {
             address: cluster.nodes[0].address.clone(),
             http_address: cluster.nodes[0].http_address().await?,

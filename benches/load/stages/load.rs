@@ -16,7 +16,7 @@ use testkit::cluster::{Cluster, Environment, Subject, quorum_state};
 use super::BROKERS;
 use super::topics::{Allocate, CREATE_ONE_TOPIC, delete_request, topic_name};
 use crate::closed_loop::{Job, LoadConfig, LoadResult, run_load};
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::floor;
 use crate::plan::Workload;
 use crate::process;
@@ -41,7 +41,7 @@ pub(super) async fn measure_single_node(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = start(env, subject, 1, "", BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     let allocate = Allocate(fake_brokers.broker(0));
     let warm_up = bench.warm_up(subject, allocate).await?;
@@ -85,7 +85,7 @@ pub(super) async fn measure_three_nodes(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 3, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = start(env, subject, 3, "", BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     let warm_up = bench.warm_up(subject, Allocate(fake_brokers.broker(0))).await?;
     results.record(subject, "three.warm_up", warm_up.as_secs_f64());

@@ -9,7 +9,7 @@ use testkit::http;
 use super::load::Bench;
 use super::scale;
 use super::topics::CREATE_ONE_TOPIC;
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::plan::Workload;
 use crate::results::Results;
 use crate::stats::median;
@@ -27,7 +27,7 @@ pub(super) async fn measure_maintenance_checks(
 ) -> Result<()> {
     let subject = Subject::Yakt;
     let (mut cluster, _fake_brokers) =
-        start_with_brokers(env, subject, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start(env, subject, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
     scale::create_partitions(&mut cluster, PARTITIONS).await?;
     let http_address = cluster.nodes[0].http_address().await?;
     // Some partitions have all their replicas on the first third of the brokers.

@@ -22,7 +22,7 @@ use super::scale::LONG_SESSION_TIMEOUT;
 use super::topics::{Allocate, CREATE_ONE_TOPIC, topic_name};
 use crate::canary::{Canary, request_latencies};
 use crate::closed_loop::Job;
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::http_reader::HttpReader;
 use crate::process;
 use crate::results::Results;
@@ -55,7 +55,7 @@ pub(super) async fn measure_many_polls(env: &Environment, results: &mut Results)
 
 async fn measure_mode(env: &Environment, mode: FollowMode) -> Result<[(&'static str, f64); 4]> {
     let (mut cluster, brokers) =
-        start_with_brokers(env, Subject::Yakt, 1, LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start(env, Subject::Yakt, 1, LONG_SESSION_TIMEOUT, BROKERS).await?;
     let mut client = cluster.connect().await?;
     let node = &cluster.nodes[0];
     let address = node.http_address().await?;

@@ -15,7 +15,7 @@ use super::metadata_speed::one_topic_request;
 use super::topics::{Allocate, Create, Heartbeat};
 use crate::canary::{self, Canary};
 use crate::closed_loop::Job;
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::kafka_reader::{KafkaReader, PARTITION_BYTES_MIN, encode_frame};
 use crate::plan::Workload;
 use crate::results::Results;
@@ -48,7 +48,7 @@ pub(super) async fn measure_metadata_storm(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, brokers) = start_with_brokers(env, Subject::Yakt, 3, "", BROKERS).await?;
+    let (mut cluster, brokers) = start(env, Subject::Yakt, 3, "", BROKERS).await?;
     let leader = cluster.wait_for_leader().await?;
     let address = cluster.nodes[leader].address.clone();
     let mut client = Client::connect(&address).await?;

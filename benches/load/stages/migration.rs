@@ -7,7 +7,7 @@ use testkit::cluster::{Environment, Subject};
 
 use super::{BROKERS, scale};
 use crate::background_command::BackgroundCommand;
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::results::Results;
 
 const PARTITIONS: usize = 100_000;
@@ -15,7 +15,7 @@ const PARTITIONS: usize = 100_000;
 /// Nothing can be written from the moment in which a majority is gone until YAKt leads.
 pub(super) async fn measure_migration(env: &Environment, results: &mut Results) -> Result<()> {
     let (mut cluster, fake_brokers) =
-        start_with_brokers(env, Subject::Apache, 3, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start(env, Subject::Apache, 3, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
     scale::create_partitions(&mut cluster, PARTITIONS).await?;
     let leader = cluster.wait_for_leader().await?;
     let addresses: Vec<_> = cluster.nodes.iter().map(|node| node.address.clone()).collect();

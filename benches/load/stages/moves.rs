@@ -9,7 +9,7 @@ use super::BROKERS;
 use super::load::Bench;
 use super::scale;
 use super::topics::{CREATE_ONE_TOPIC, Heartbeat};
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::plan::Workload;
 use crate::results::Results;
 
@@ -22,8 +22,7 @@ pub(super) async fn measure_partition_moves(
 ) -> Result<()> {
     let subject = Subject::Yakt;
     let properties = format!("{}yakt.moves.sizes=false\n", scale::LONG_SESSION_TIMEOUT);
-    let (mut cluster, fake_brokers) =
-        start_with_brokers(env, subject, 1, &properties, BROKERS).await?;
+    let (mut cluster, fake_brokers) = start(env, subject, 1, &properties, BROKERS).await?;
     scale::create_partitions(&mut cluster, PARTITIONS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     let latencies = async || {

@@ -12,7 +12,7 @@ use super::scale;
 use super::topics::{CREATE_ONE_TOPIC, topic_name};
 use crate::background_command::BackgroundCommand;
 use crate::closed_loop::Job;
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::plan::Workload;
 use crate::process;
 use crate::results::Results;
@@ -30,7 +30,7 @@ pub(super) async fn measure_observer(
     results: &mut Results,
 ) -> Result<()> {
     let (mut cluster, _fake_brokers) =
-        start_with_brokers(env, subject, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start(env, subject, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
     scale::create_partitions(&mut cluster, PARTITIONS.min(workload.partitions_max)).await?;
     let (work_dir, http) = (tempfile::tempdir_in(env.work_dir())?, free_address());
     let mut command = env.yakt_command();

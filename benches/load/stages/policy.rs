@@ -12,7 +12,7 @@ use super::load::Bench;
 use super::scale;
 use super::topics::{CREATE_ONE_TOPIC, Create};
 use crate::closed_loop::{LoadConfig, run_load};
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::plan::Workload;
 use crate::results::Results;
 use crate::stats::median;
@@ -41,7 +41,7 @@ async fn measure_topic_creation(
     results: &mut Results,
 ) -> Result<()> {
     let (mut cluster, _fake_brokers) =
-        start_with_brokers(env, Subject::Yakt, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start(env, Subject::Yakt, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     bench.run_load(1, 1, workload.warm_up_duration, CREATE_ONE_TOPIC).await?;
     let (mut latencies, mut rates) = (Vec::new(), Vec::new());
@@ -75,7 +75,7 @@ async fn measure_violation_listing(
     results: &mut Results,
 ) -> Result<()> {
     let (mut cluster, _fake_brokers) =
-        start_with_brokers(env, Subject::Yakt, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start(env, Subject::Yakt, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
     let client = cluster.connect().await?;
     let requests_max = TOPICS / BATCH.topic_count;
     let config = LoadConfig {

@@ -11,7 +11,7 @@ use testkit::cluster::{Environment, Subject};
 use super::BROKERS;
 use super::topics::{CREATE_ONE_TOPIC, topic_name};
 use crate::closed_loop::{Job, LoadConfig, run_load};
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::observer::Observer;
 use crate::plan::Workload;
 use crate::results::Results;
@@ -29,7 +29,7 @@ pub(super) async fn measure_propagation(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, _fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
+    let (mut cluster, _fake_brokers) = start(env, subject, 1, "", BROKERS).await?;
     let mut client = cluster.connect().await?;
     let address = &cluster.nodes[0].address;
     let warm_up = LoadConfig {

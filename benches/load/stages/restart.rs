@@ -8,7 +8,7 @@ use testkit::cluster::{Environment, Subject};
 use super::BROKERS;
 use super::load::Bench;
 use super::topics::CREATE_ONE_TOPIC;
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::plan::Workload;
 use crate::results::Results;
 
@@ -18,7 +18,7 @@ pub(super) async fn measure_restart(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    let (mut cluster, fake_brokers) = start_with_brokers(env, subject, 1, "", BROKERS).await?;
+    let (mut cluster, fake_brokers) = start(env, subject, 1, "", BROKERS).await?;
     let request = fake_brokers.broker(0).producer_ids_request();
     cluster.nodes[0].kill();
     let start = Instant::now();

@@ -14,7 +14,7 @@ use super::load::Bench;
 use super::topics::{CREATE_ONE_TOPIC, Create};
 use crate::catch_up::{FIRST_REPLICA, fetch_whole_log};
 use crate::closed_loop::{LoadConfig, run_load};
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::observer::MAX_BYTES;
 use crate::plan::Workload;
 use crate::process;
@@ -80,8 +80,7 @@ async fn measure_cluster_size(
     results: &mut Results,
 ) -> Result<()> {
     let key = |name: &str| format!("scale.{size}.{name}");
-    let (mut cluster, fake_brokers) =
-        start_with_brokers(env, subject, 1, LONG_SESSION_TIMEOUT, BROKERS).await?;
+    let (mut cluster, fake_brokers) = start(env, subject, 1, LONG_SESSION_TIMEOUT, BROKERS).await?;
     let creation_time = create_partitions(&mut cluster, partitions).await?;
     results.record(subject, &key("took"), creation_time.as_secs_f64());
     tokio::time::sleep(SETTLE_DELAY).await;

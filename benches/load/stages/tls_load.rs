@@ -8,7 +8,7 @@ use super::BROKERS;
 use super::heartbeats;
 use super::load::Bench;
 use super::topics::CREATE_ONE_TOPIC;
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::plan::Workload;
 use crate::results::Results;
 use crate::tls_and_login::SecuredSetup;
@@ -40,8 +40,7 @@ async fn measure_creation_rate(
     workload: &Workload,
     extra_properties: &str,
 ) -> Result<f64> {
-    let (mut cluster, _fake_brokers) =
-        start_with_brokers(env, subject, 1, extra_properties, BROKERS).await?;
+    let (mut cluster, _fake_brokers) = start(env, subject, 1, extra_properties, BROKERS).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     bench.run_load(64, 1, workload.warm_up_duration, CREATE_ONE_TOPIC).await?;
     Ok(bench

@@ -238,7 +238,7 @@ def sizes_are_reported_or_called_unknown(look: Look) -> None:
 
 def the_time_bar_is_one_line_that_begins_with_the_first_change(look: Look) -> None:
     look.go("")
-    first = look.cluster.get("/v1/audit?order=asc&limit=1&chatter=true")["entries"][0]["time"]
+    first = look.cluster.get("/v1/audit?order=asc&limit=1&routine=true")["entries"][0]["time"]
     expect(look.page.get_by_role("slider")).to_have_attribute("min", str(first))
     height = look.page.get_by_role("region", name="Time").evaluate("it => it.offsetHeight")
     assert height < 60, height

@@ -134,7 +134,7 @@ def main() -> None:
         broker.kill()
         shown = cluster.yakt(*let_go)
         say("  it would lose: " + ", ".join(re.findall(r"(?m)^  (\S+)  id \S+  partitions \d+", shown)))
-        say(f"  another plan is refused: {'the code does not match' in cluster.yakt(*let_go, '--agree', '0')}")
+        say(f"  another plan is refused: {'the code does not match' in cluster.yakt(*let_go, '--confirm', '0')}")
         cluster.yakt(*let_go, "--confirm", re.search(r"--confirm (\S+)", shown)[1])
         say("somebody agrees")
         broker.start(wait=False)

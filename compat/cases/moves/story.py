@@ -44,7 +44,7 @@ def decommission(cluster: MovesCluster) -> None:
     say(f"  the replicas are those of the plan: {after == expected}; partitions left: {done['partitions_left']}")
     changes = [new - old for old, new in zip(leaders, leader_epochs(cluster))]
     say(f"  changes of leader of the partitions with one replica: {changes}")
-    reasons = {it.get("because") for it in cluster.ask("/v1/audit?limit=1000&chatter=true")["entries"]}
+    reasons = {it.get("because") for it in cluster.ask("/v1/audit?limit=1000&routine=true")["entries"]}
     say(f"  the audit trail names the task: {'decommission, rebalance or replication factor' in reasons}")
     cluster.check_no_throttle()
     cluster.brokers[2].terminate()

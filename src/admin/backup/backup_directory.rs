@@ -360,13 +360,8 @@ fn write_backup(
     let end = image_snapshot_id(image);
     let snapshot = directory.join(end.file_name());
     let header = SnapshotHeader::of(image);
-    let checksum = snapshot_file::write_with_checksums(
-        &snapshot,
-        end,
-        &header,
-        metadata_version,
-        image.snapshot_records(),
-    )?;
+    let checksum =
+        snapshot_file::write(&snapshot, end, &header, metadata_version, image.snapshot_records())?;
     let cluster_id = cluster_id.clone();
     let epoch = *epoch;
     let directory = directory.to_owned();

@@ -100,7 +100,7 @@ impl DeletedTopics {
     }
 
     async fn read_with_deletions(
-        BootstrapControllers { servers, security }: &BootstrapControllers,
+        BootstrapControllers { servers, security, .. }: &BootstrapControllers,
         selected_topics: Option<BTreeSet<String>>,
         from: ReadFrom<'_>,
     ) -> Result<(ClusterState, Self)> {

@@ -45,7 +45,7 @@ pub struct ClusterState {
 pub(crate) enum ReadFrom<'a> {
     /// The newest snapshot.
     Newest,
-    /// The oldest state of the history. Kafka's controllers and YAKt 0.2.0 send the newest snapshot instead.
+    /// The oldest state of the history. Kafka's controllers send the newest snapshot instead.
     Oldest,
     /// An earlier state of the same cluster.
     Known(&'a ClusterState),
@@ -215,7 +215,7 @@ impl<'a> ClusterStateReader<'a> {
     }
 }
 
-/// The incarnation ids of the brokers that were registered over HTTP. Kafka's controllers and YAKt 0.2.0 name none.
+/// The incarnation ids of the brokers that were registered over HTTP. Kafka's controllers name none.
 async fn fetch_sessionless_brokers(leader: &mut LeaderConnection) -> Result<Vec<Uuid>> {
     let request = DescribeClusterRequest::default()
         .with_endpoint_type(CONTROLLERS)

@@ -450,7 +450,13 @@ mod tests {
             topic_id: id,
         }]);
         let plan = |selection: &RestoreSelection| {
-            RestorePlan::plan(&backup, &current_cluster.image, selection)
+            RestorePlan::from_backup(
+                &backup,
+                &current_cluster.image,
+                &DeletedTopics::default(),
+                selection,
+                0,
+            )
         };
 
         let full_plan = plan(&RestoreSelection { configs: true, ..RestoreSelection::default() })
@@ -481,8 +487,14 @@ mod tests {
     fn restore_without_history_assumes_fenced_brokers_hold_records() {
         let backup = TestCluster::new().with_brokers(2).with_topic("t", &[&[1, 2]]).image;
         let current_image = TestCluster::new().with_brokers(2).with_fenced_brokers(&[1]).image;
-        let plan =
-            RestorePlan::plan(&backup, &current_image, &RestoreSelection::default()).unwrap();
+        let plan = RestorePlan::from_backup(
+            &backup,
+            &current_image,
+            &DeletedTopics::default(),
+            &RestoreSelection::default(),
+            0,
+        )
+        .unwrap();
         assert_eq!(plan.topics[0].partitions[0].holders, [1]);
         assert!(plan.holders[&BrokerId(1)].has_strays);
     }
@@ -502,8 +514,14 @@ mod tests {
         cluster.write_records([record]);
         let backup = cluster.image.clone();
         cluster.write_records([RemoveTopicRecord { topic_id: topic_id("t") }]);
-        let plan =
-            RestorePlan::plan(&backup, &cluster.image, &RestoreSelection::default()).unwrap();
+        let plan = RestorePlan::from_backup(
+            &backup,
+            &cluster.image,
+            &DeletedTopics::default(),
+            &RestoreSelection::default(),
+            0,
+        )
+        .unwrap();
         assert_eq!(plan.topics[0].partitions[0].replicas, [3, 2]);
     }
 }

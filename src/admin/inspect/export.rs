@@ -26,9 +26,10 @@ pub enum Export {
     Controllers(String, Vec<PathBuf>),
 }
 
-/// Works like `export`. `warn` gets the consequences that the operator may not expect. The directories of
+/// Writes Kafka's files from the store of a stopped node into `output`, and returns their paths. An existing file is an
+/// error. `warn` gets the consequences that the operator may not expect. The directories of
 /// controllers get marked partitions only with their code as `confirmed_marks`.
-pub async fn export_with_warnings(
+pub async fn export(
     settings: &Settings,
     kind: Export,
     output: &Path,

@@ -224,7 +224,7 @@ impl MetadataSource {
         if controllers.are_apache().await? {
             return Self::from_apache_controllers(&controllers).await;
         }
-        let BootstrapControllers { mut servers, security } = controllers;
+        let BootstrapControllers { mut servers, security, .. } = controllers;
         let mut leader = None;
         for server in &servers {
             if let Ok(mut client) = kafka_client::KafkaClient::connect(&security, server).await {

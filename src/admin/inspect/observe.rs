@@ -16,15 +16,14 @@ mod observer_publisher;
 mod quorum_follower;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 
 use anyhow::{Context, Result};
 
 pub(crate) use self::observer_directory::ObserverDirectory;
 use self::quorum_follower::NoLeader;
 pub(crate) use self::quorum_follower::QuorumFollower;
-use super::status::{ClusterStatus, QuorumStatus, StatusDetails, VoterStatus};
+use super::status::{ClusterStatus, QuorumStatus, VoterStatus};
 use crate::client::kafka_client::{BootstrapControllers, read_properties};
 use crate::client::quorum_description::{HostAndPort, voter_address};
 use crate::controller::leader_router::LeaderRouter;
@@ -36,7 +35,7 @@ use crate::locks::lock;
 use crate::node::observer::start_read_only_router;
 use crate::rules::Caller;
 use crate::rules::configs::MIN_INSYNC_REPLICAS;
-use crate::rules::health::{self, ClusterCondition, HealthEvidence};
+use crate::rules::health::{self, HealthAssessment, HealthEvidence};
 use crate::settings::listeners::join;
 use crate::settings::{LOG_COMPARISON_KEY, Settings};
 
@@ -49,17 +48,11 @@ static LAST_STATE: Mutex<Option<(Vec<HostAndPort>, Image)>> = Mutex::new(None);
 /// The keys of a properties file that apply to what is read, too: the log does not have their values.
 const INHERITED_KEYS: [&str; 2] = [MIN_INSYNC_REPLICAS, "unclean.leader.election.enable"];
 
-/// The properties file with which the command of this process has named the cluster.
-static CLUSTER_FILE: OnceLock<PathBuf> = OnceLock::new();
-
-/// Lets this file stand in for those of all brokers, if the controllers turn out to be Apache's.
-pub(crate) fn inherit_keys_from(file: &Path) {
-    CLUSTER_FILE.get_or_init(|| file.to_owned());
-}
-
-/// The values of [`INHERITED_KEYS`] in that file. A broker's file without `min.insync.replicas` shows that it is 1.
-pub(crate) fn inherited_keys() -> Result<BTreeMap<String, String>> {
-    let Some(file) = CLUSTER_FILE.get() else { return Ok(BTreeMap::new()) };
+/// The values of [`INHERITED_KEYS`] in the file that has named the controllers. A broker's file without `min.insync.replicas` shows that it is 1.
+pub(crate) fn inherited_keys(
+    controllers: &BootstrapControllers,
+) -> Result<BTreeMap<String, String>> {
+    let Some(file) = &controllers.file else { return Ok(BTreeMap::new()) };
     let mut keys = read_properties(file)?;
     if keys.get("process.roles").is_some_and(|roles| roles.contains("broker")) {
         keys.entry(MIN_INSYNC_REPLICAS.to_owned()).or_insert_with(|| "1".to_owned());
@@ -69,11 +62,11 @@ pub(crate) fn inherited_keys() -> Result<BTreeMap<String, String>> {
 }
 
 /// The settings of a command that reads the log once.
-fn command_settings() -> Result<Settings> {
+fn command_settings(controllers: &BootstrapControllers) -> Result<Settings> {
     let cluster_id = UNKNOWN_CLUSTER_ID.to_owned();
     Ok(for_apache_controllers(Settings {
         cluster_id,
-        given: inherited_keys()?,
+        given: inherited_keys(controllers)?,
         ..Settings::default()
     }))
 }
@@ -81,7 +74,7 @@ fn command_settings() -> Result<Settings> {
 /// These settings for a process that is not a node, and judges elections as Apache's controllers make them.
 pub(crate) fn for_apache_controllers(mut settings: Settings) -> Settings {
     settings.given.insert(LOG_COMPARISON_KEY.to_owned(), "false".to_owned());
-    Settings { node_id: NO_BROKER, ..settings }
+    Settings { node_id: NO_BROKER, compares_logs: false, ..settings }
 }
 
 /// Reads the state of these controllers, and keeps it current while `ask` uses a controller that cannot write.
@@ -92,7 +85,7 @@ pub(crate) async fn ask_read_only_controller<T>(
     let mut follower = follower_after_last_state(controllers);
     follower.catch_up().await?;
     let publisher = follower.publisher().clone();
-    let settings = Arc::new(command_settings()?);
+    let settings = Arc::new(command_settings(controllers)?);
     let (router, _) =
         start_read_only_router(publisher.subscribe(), settings, publisher.clock(), &Arc::default());
     let result = tokio::select! {
@@ -112,9 +105,7 @@ fn follower_after_last_state(controllers: &BootstrapControllers) -> Box<QuorumFo
 }
 
 /// The status of a cluster from its log. Without a leader, only that is known.
-pub(super) async fn status_from_log(
-    controllers: &BootstrapControllers,
-) -> Result<(ClusterStatus, StatusDetails)> {
+pub(super) async fn status_from_log(controllers: &BootstrapControllers) -> Result<ClusterStatus> {
     let mut follower = follower_after_last_state(controllers);
     let result = follower.catch_up().await;
     if result.is_ok() {
@@ -123,26 +114,22 @@ pub(super) async fn status_from_log(
     let (state, report) = (follower.publisher().current_state(), follower.publisher().report());
     let cluster_id = controllers.cluster_id_if_allowed().await.ok().flatten();
     let cluster_id = cluster_id.unwrap_or_else(|| UNKNOWN_CLUSTER_ID.to_owned());
-    let status = ClusterStatus { cluster_id, ..ClusterStatus::default() };
-    let details = StatusDetails { observer: Some(report.clone()), ..StatusDetails::default() };
+    let observer = Some(report.clone());
+    let status = ClusterStatus { cluster_id, observer, ..ClusterStatus::default() };
     match result {
-        Err(error) if error.is::<NoLeader>() => return Ok(status.with_assessment(None, details)),
+        Err(error) if error.is::<NoLeader>() => {
+            return Ok(status.with_health(HealthAssessment::without_leader()));
+        }
         result => result?,
     }
     let now = report.confirmed_at.context("the leader has not confirmed the state")?;
-    let settings = command_settings()?;
+    let settings = command_settings(controllers)?;
     let caller = Caller::internal();
-    let cluster = ClusterCondition {
-        view: view(&state, &settings, &caller, 0),
+    let assessment = health::assess(&HealthEvidence {
         replicas: &state.quorum.replicas,
-        diverged_brokers: &[],
-        refused_brokers: &[],
-        divergence: None,
-        nodes: &[],
-        now,
         leading_ms: report.leading_ms(now),
-    };
-    let assessment = health::assess(&HealthEvidence::of(&cluster, None));
+        ..HealthEvidence::of(view(&state, &settings, &caller, 0), now, None)
+    });
     let counts = state.image.counts();
     let status = ClusterStatus {
         quorum: quorum_status(&state),
@@ -153,7 +140,7 @@ pub(super) async fn status_from_log(
         under_replicated: counts.under_replicated,
         ..status
     };
-    Ok(status.with_assessment(Some(assessment), details))
+    Ok(status.with_health(assessment))
 }
 
 fn quorum_status(state: &PublishedState) -> Option<QuorumStatus> {

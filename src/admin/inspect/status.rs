@@ -1,11 +1,11 @@
 //! The state of a cluster, as its controllers describe it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
-use hyper::{Method, StatusCode};
+use hyper::Method;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_topic_partitions_request::Cursor;
 use kafka_protocol::messages::{
@@ -17,7 +17,8 @@ use tokio::time::{Instant, timeout_at};
 use super::observe::status_from_log;
 use super::probe_voters::PROBE_TIMEOUT;
 use crate::api::{COUNTS_TAG, decode_counts};
-use crate::client::http_client::{HttpClient, HttpStatusError};
+use crate::build_info::TOO_OLD;
+use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
 use crate::controller::cluster_health_monitor::{
     self, ControllerVersions, DESCRIBE_QUORUM_VERSION, HEALTH_TAG, HealthAnswer, VoterAddresses,
@@ -26,8 +27,7 @@ use crate::controller::cluster_health_monitor::{
 use crate::ids::{BrokerId, Epoch, Millis, NO_BROKER, Offset};
 use crate::observations::observer_report::ObserverReport;
 use crate::rules::health::{
-    AdvisedRemedy, ClusterHealth, HealthAssessment, HealthNote, JudgedClaim, ProblemKind,
-    RemedyAction, correct_advice_for_moved_controller,
+    HealthAssessment, ProblemKind, RemedyAction, correct_advice_for_moved_controller,
 };
 use crate::security::ConnectionSecurity;
 use crate::settings::listeners::join;
@@ -56,7 +56,13 @@ pub struct ClusterStatus {
     /// Partitions with replicas that are not in sync.
     pub under_replicated: usize,
     /// The problems.
-    pub health: ClusterHealth,
+    pub health: HealthAssessment,
+    /// Present if the controllers are Apache's.
+    pub(crate) observer: Option<ObserverReport>,
+    /// The release of each controller that has reported one.
+    pub versions: ControllerVersions,
+    /// The addresses of the voters, which are also known without a leader.
+    pub voters: VoterAddresses,
 }
 
 /// The quorum as its leader describes it.
@@ -94,31 +100,23 @@ impl VoterStatus {
     }
 }
 
-/// What `yakt status` shows beside a [`ClusterStatus`].
-#[derive(Debug, Default)]
-pub(crate) struct StatusDetails {
-    /// Present if the controllers are Apache's.
-    pub(crate) observer: Option<ObserverReport>,
-    pub(crate) versions: ControllerVersions,
-    /// Releases before 0.3.0 tell them only over HTTP.
-    pub(crate) voters: VoterAddresses,
-    pub(crate) claims: Vec<JudgedClaim>,
-    pub(crate) remedies: Vec<AdvisedRemedy>,
-    pub(crate) causes: BTreeMap<String, String>,
-    pub(crate) notes: Vec<HealthNote>,
-}
-
-impl StatusDetails {
+impl ClusterStatus {
     /// Whether the node has no log of its own to judge the quorum by, and knows one that has.
     fn refers_to_other_node(&self) -> bool {
-        self.remedies.iter().any(|it| it.action == RemedyAction::AskController.name())
+        self.health.remedies.iter().any(|it| it.action == RemedyAction::AskController.name())
+    }
+
+    /// Sets the health that the controllers report.
+    pub(crate) fn with_health(self, health: HealthAssessment) -> Self {
+        // Kafka's responses do not say which replicas a reassignment is adding, and those do not count.
+        let problem = health.problem(ProblemKind::UnderReplicatedPartitions);
+        let under_replicated = self.under_replicated.min(problem.map_or(0, |it| it.count));
+        Self { health, under_replicated, ..self }
     }
 }
 
-/// Works like `status`, with its details.
-pub(crate) async fn status_with_details(
-    controllers: &BootstrapControllers,
-) -> Result<(ClusterStatus, StatusDetails)> {
+/// Asks these controllers for the state of the cluster.
+pub async fn status(controllers: &BootstrapControllers) -> Result<ClusterStatus> {
     match Box::pin(status_from_yakt(controllers)).await? {
         Some(status) => Ok(status),
         None => Box::pin(status_from_log(controllers)).await,
@@ -128,25 +126,20 @@ pub(crate) async fn status_with_details(
 /// `None`: the controllers are Apache's.
 pub(super) async fn status_from_yakt(
     controllers: &BootstrapControllers,
-) -> Result<Option<(ClusterStatus, StatusDetails)>> {
+) -> Result<Option<ClusterStatus>> {
     let status = controllers.send_to_any_controller(async |mut client| {
         if client.is_apache_controller().await? {
             return Ok(None);
         }
         fetch_status(client, controllers).await.map(Some)
     });
-    let Some((status, details)) = status.await? else { return Ok(None) };
-    let other_view = Box::pin(status_of_other_node(controllers, &status, &details)).await;
-    let Some((mut other_status, mut other_details)) = other_view else {
-        return Ok(Some((status, details)));
+    let Some(status) = status.await? else { return Ok(None) };
+    let Some(mut other_status) = Box::pin(status_of_other_node(controllers, &status)).await else {
+        return Ok(Some(status));
     };
-    correct_advice_for_moved_controller(
-        &details.remedies,
-        &mut other_status.health.problems,
-        &mut other_details.remedies,
-        &mut other_details.causes,
-    );
-    Ok(Some((other_status, other_details)))
+    let HealthAssessment { problems, remedies, causes, .. } = &mut other_status.health;
+    correct_advice_for_moved_controller(&status.health.remedies, problems, remedies, causes);
+    Ok(Some(other_status))
 }
 
 /// The status from a controller that knows a leader, if this one has none: its node may only be cut off. Otherwise a node with
@@ -154,8 +147,7 @@ pub(super) async fn status_from_yakt(
 async fn status_of_other_node(
     controllers: &BootstrapControllers,
     status: &ClusterStatus,
-    details: &StatusDetails,
-) -> Option<(ClusterStatus, StatusDetails)> {
+) -> Option<ClusterStatus> {
     // The leader of another metadata log is no answer to that problem.
     if status.health.problem(ProblemKind::NoLeader).is_none()
         || status.health.problem(ProblemKind::DivergedControllers).is_some()
@@ -163,7 +155,7 @@ async fn status_of_other_node(
         return None;
     }
     let servers: BTreeSet<_> =
-        controllers.servers.iter().chain(details.voters.values().flatten()).collect();
+        controllers.servers.iter().chain(status.voters.values().flatten()).collect();
     let attempts = servers.into_iter().map(|server| async move {
         let mut client = KafkaClient::connect(&controllers.security, server).await.ok()?;
         let (cluster_id, leader) = client.describe_cluster().await.ok()?;
@@ -175,11 +167,11 @@ async fn status_of_other_node(
         if has_leader {
             return fetch_status(client, controllers).await.ok();
         }
-        leaderless_clients.extend(details.refers_to_other_node().then_some(client));
+        leaderless_clients.extend(status.refers_to_other_node().then_some(client));
     }
     for client in leaderless_clients {
         if let Ok(other) = fetch_status(client, controllers).await
-            && !other.1.refers_to_other_node()
+            && !other.refers_to_other_node()
         {
             return Some(other);
         }
@@ -187,8 +179,8 @@ async fn status_of_other_node(
     None
 }
 
-/// The details in the responses of `/v1/cluster` and `/v1/quorum`.
-fn parse_details(cluster: &Value, quorum: &Value) -> Result<StatusDetails> {
+/// The observer and the voters in the responses of `/v1/cluster` and `/v1/quorum`.
+fn parse_members(cluster: &Value, quorum: &Value) -> Result<ClusterStatus> {
     let observer = cluster.get("observer").cloned().map(serde_json::from_value);
     let version = |voter: &Value| {
         Some((i32::try_from(voter["id"].as_i64()?).ok()?, voter["version"].as_str()?.to_owned()))
@@ -196,11 +188,11 @@ fn parse_details(cluster: &Value, quorum: &Value) -> Result<StatusDetails> {
     let address =
         |voter: &Value| Some((i32::try_from(voter["id"].as_i64()?).ok()?, voter_endpoint(voter)));
     let voters = quorum["voters"].as_array().into_iter().flatten();
-    Ok(StatusDetails {
+    Ok(ClusterStatus {
         observer: observer.transpose()?,
         versions: voters.clone().filter_map(version).collect(),
         voters: voters.filter_map(address).collect(),
-        ..StatusDetails::default()
+        ..ClusterStatus::default()
     })
 }
 
@@ -210,12 +202,11 @@ fn voter_endpoint(voter: &Value) -> Option<(String, u16)> {
     Some((endpoint["host"].as_str()?.to_owned(), endpoint["port"].as_u64()?.try_into().ok()?))
 }
 
-pub(crate) async fn status_with_details_over_http(
-    client: &HttpClient,
-) -> Result<(ClusterStatus, StatusDetails)> {
+/// The state of the cluster from the HTTP listener of one node.
+pub async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
     let cluster = client.request_json(Method::GET, "/v1/cluster").await?;
     let quorum = client.request_json(Method::GET, "/v1/quorum").await?;
-    let details = parse_details(&cluster, &quorum)?;
+    let members = parse_members(&cluster, &quorum)?;
     // A node or an observer without a log refuses lists, and its status says why it has none.
     let brokers = match cluster["metadata_version"] {
         Value::Null if cluster["brokers"] == 0 => Value::Null,
@@ -234,8 +225,6 @@ pub(crate) async fn status_with_details_over_http(
         let behind_ms = voter["behind_ms"].as_i64();
         Ok(VoterStatus { id: id(voter)?, address, lag, behind_ms })
     };
-    let has_health_route = cluster["observer"].is_object()
-        || list(&quorum, "voters").iter().any(|voter| voter["version"].is_string());
     let quorum = match quorum["leader"].as_i64() {
         None => None,
         Some(leader) => Some(QuorumStatus {
@@ -247,7 +236,8 @@ pub(crate) async fn status_with_details_over_http(
         }),
     };
     let broker = |broker: &Value| Ok((id(broker)?, broker["fenced"] == true));
-    let health = health_over_http(client, has_health_route).await.context(UNKNOWN_HEALTH)?;
+    let health = client.request_json(Method::GET, "/v1/health").await.context(UNKNOWN_HEALTH)?;
+    let health = serde_json::from_value(health).context(UNKNOWN_HEALTH)?;
     let status = ClusterStatus {
         cluster_id: cluster["cluster_id"].as_str().unwrap_or_default().to_owned(),
         quorum,
@@ -256,75 +246,15 @@ pub(crate) async fn status_with_details_over_http(
         partitions: count("partitions")?,
         leaderless: count("leaderless_partitions")?,
         under_replicated: count("under_replicated_partitions")?,
-        health: ClusterHealth::default(),
+        ..members
     };
-    Ok(status.with_assessment(health, details))
-}
-
-/// `None`: the node runs a release without this route. A proxy can answer 404 too, so that is an error if the node is known to
-/// have the route.
-async fn health_over_http(
-    client: &HttpClient,
-    has_route: bool,
-) -> Result<Option<HealthAssessment>> {
-    let is_not_found = |error: &HttpStatusError| error.status == StatusCode::NOT_FOUND;
-    match client.request_json(Method::GET, "/v1/health").await {
-        Err(error) if !has_route && error.downcast_ref().is_some_and(is_not_found) => Ok(None),
-        response => Ok(Some(serde_json::from_value(response?)?)),
-    }
-}
-
-impl ClusterStatus {
-    /// Divides an assessment between this released type and its details.
-    pub(crate) fn with_assessment(
-        self,
-        assessment: Option<HealthAssessment>,
-        details: StatusDetails,
-    ) -> (Self, StatusDetails) {
-        let Some(assessment) = assessment else {
-            return (self.with_health(None), details);
-        };
-        let notes = assessment.notes();
-        let HealthAssessment { health, claims, remedies, causes, .. } = assessment;
-        (
-            self.with_health(Some(health)),
-            StatusDetails { claims, remedies, causes, notes, ..details },
-        )
-    }
-
-    /// Sets the health that the controllers report, or what follows from the numbers.
-    pub(crate) fn with_health(mut self, reported_health: Option<ClusterHealth>) -> Self {
-        if let Some(health) = &reported_health {
-            // Kafka's responses do not say which replicas a reassignment is adding, and those do not count.
-            let problem = health.problem(ProblemKind::UnderReplicatedPartitions);
-            self.under_replicated =
-                self.under_replicated.min(problem.map_or(0, |problem| problem.count));
-        }
-        self.health = reported_health.unwrap_or_else(|| {
-            let quorum = self.quorum.as_ref();
-            let leader = quorum.map(|quorum| quorum.leader);
-            let voters = quorum.filter(|quorum| quorum.is_by_leader).map(|quorum| &quorum.voters);
-            let is_behind = |voter: &&VoterStatus| Some(voter.id) != leader && voter.is_behind();
-            let lagging_voters =
-                voters.into_iter().flatten().filter(is_behind).map(|voter| voter.id);
-            let fenced_brokers =
-                self.brokers.iter().filter(|(_, is_fenced)| *is_fenced).map(|broker| broker.0);
-            ClusterHealth::of_counts(
-                leader,
-                self.leaderless,
-                self.under_replicated,
-                fenced_brokers.collect(),
-                lagging_voters.collect(),
-            )
-        });
-        self
-    }
+    Ok(status.with_health(health))
 }
 
 async fn fetch_status(
     mut client: KafkaClient,
-    BootstrapControllers { servers, security }: &BootstrapControllers,
-) -> Result<(ClusterStatus, StatusDetails)> {
+    BootstrapControllers { servers, security, .. }: &BootstrapControllers,
+) -> Result<ClusterStatus> {
     let (cluster_id, leader) = client.describe_cluster().await?;
     let mut status = ClusterStatus { cluster_id, ..ClusterStatus::default() };
     let health = match leader {
@@ -350,13 +280,9 @@ async fn fetch_status(
     let brokers = brokers.brokers.iter().filter(|broker| !voters.contains(&broker.broker_id));
     status.brokers = brokers.map(|broker| (broker.broker_id, broker.is_fenced)).collect();
     count_partitions(&mut client, &mut status).await?;
-    let Some(HealthAnswer { assessment, versions, voters }) = health else {
-        return Ok(status.with_assessment(None, StatusDetails::default()));
-    };
-    Ok(status.with_assessment(
-        Some(assessment),
-        StatusDetails { versions, voters, ..StatusDetails::default() },
-    ))
+    let HealthAnswer { assessment, versions, voters } =
+        health.with_context(|| format!("{UNKNOWN_HEALTH}: the controller {TOO_OLD}"))?;
+    Ok(ClusterStatus { versions, voters, ..status }.with_health(assessment))
 }
 
 /// Asks the leader, because only it knows the positions of the voters. Also tries the other addresses,
@@ -389,11 +315,11 @@ pub(crate) async fn describe_quorum(client: &mut KafkaClient) -> Result<Option<Q
     Ok(describe_quorum_and_health(client).await?.0)
 }
 
-/// Works like `describe_quorum`, with the health of the cluster. `None`: the node runs an older release.
+/// The quorum if this node leads, and the health of the cluster if it is a YAKt node.
 async fn describe_quorum_and_health(
     client: &mut KafkaClient,
 ) -> Result<(Option<QuorumStatus>, Option<HealthAnswer>)> {
-    let request = cluster_health_monitor::describe_quorum(None);
+    let request = cluster_health_monitor::health_question();
     let response = client.send(DESCRIBE_QUORUM_VERSION, &request).await?;
     let health = response.unknown_tagged_fields.get(&HEALTH_TAG);
     let health = health.map(|json| serde_json::from_slice(json)).transpose();

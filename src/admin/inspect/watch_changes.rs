@@ -52,7 +52,8 @@ pub enum ChangesEnd {
 }
 
 impl HttpClient {
-    /// Works like `follow`, but for the selected changes.
+    /// Passes the selected changes to `on_event`, then each new one when it is committed. Returns the first error of
+    /// `on_event`, or an error if the first connection fails.
     pub async fn read_changes(
         &self,
         query: &ChangeQuery,
@@ -120,12 +121,10 @@ impl HttpClient {
                 .and_then(|value| value.to_str().ok()?.parse().ok());
             let end_offset =
                 *end_offset.get_or_insert(end.context("the response has no yakt-offset header")?);
-            // Nodes before 0.3.0 send only the offset.
             let exact_cursor =
                 response.headers().get("yakt-cursor").and_then(|value| value.to_str().ok());
-            let cursor: &String = cursor.get_or_insert_with(|| {
-                exact_cursor.map_or_else(|| end_offset.to_string(), str::to_owned)
-            });
+            let exact_cursor = exact_cursor.context("the response has no yakt-cursor header")?;
+            let cursor: &String = cursor.get_or_insert_with(|| exact_cursor.to_owned());
             for warning in http_client::response_warnings(&response) {
                 if reported_warnings.insert(warning.clone()) {
                     on_event(WatchEvent::Warning(warning))?;

@@ -16,7 +16,7 @@ use crate::image::Image;
 use crate::quorum::{self, OfflineStore};
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
-use crate::records::current::{AbortTransactionRecord, MetadataRecord};
+use crate::records::{AbortTransactionRecord, Record};
 use crate::rules::epoch_jump::raise_epochs;
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, RandomSource, SystemClock};
@@ -119,8 +119,8 @@ fn epoch_jump_batches(
     let mut next_offset = image.end_offset();
     std::iter::from_fn(move || {
         records.peek()?;
-        let chunk: Vec<MetadataRecord> = records.by_ref().take(RECORDS_PER_BATCH_MAX).collect();
-        let batch = Batch::from_records(next_offset, epoch, time, metadata_version, &chunk);
+        let chunk: Vec<Record> = records.by_ref().take(RECORDS_PER_BATCH_MAX).collect();
+        let batch = Batch::build(next_offset, epoch, time, metadata_version, &chunk);
         next_offset += chunk.len() as Offset;
         Some(batch.map_err(Into::into))
     })

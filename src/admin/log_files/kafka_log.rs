@@ -16,9 +16,6 @@ use crate::ids::{Epoch, Offset, Uuid};
 use crate::image::Image;
 use crate::records::batch::Batch;
 
-/// The target that released versions log with; filters in `yakt.log` name it.
-const LOG_TARGET: &str = "yakt::takeover::kafka_log";
-
 /// A log is read from the last snapshot but one, so that brokers that are a little behind do not need a
 /// snapshot.
 const SNAPSHOTS_MAX: usize = 2;
@@ -55,7 +52,7 @@ impl KafkaLog {
                 match snapshot_file::check(&folder.join(id.file_name())) {
                     Ok(()) => complete.push(id),
                     Err(error) => {
-                        tracing::warn!(target: LOG_TARGET, "skipped an unreadable snapshot: {error:#}");
+                        tracing::warn!("skipped an unreadable snapshot: {error:#}");
                     }
                 }
             }
@@ -221,7 +218,7 @@ impl KafkaLogBatches<'_> {
                 Err(error)
                     if error.is::<TruncatedBatch>() && self.remaining_segments.is_empty() =>
                 {
-                    tracing::info!(target: LOG_TARGET, "{location}: skipped the last batch, which is incomplete");
+                    tracing::info!("{location}: skipped the last batch, which is incomplete");
                     return Ok(None);
                 }
                 Err(error) => return Err(error.context(location)),

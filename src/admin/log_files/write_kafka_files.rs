@@ -57,13 +57,7 @@ pub(crate) fn write_snapshot(
     let metadata_version = image.features().metadata_version().context("the log is still empty")?;
     let id = SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() };
     let path = output.join(id.file_name());
-    snapshot_file::write_with_checksums(
-        &path,
-        id,
-        &header,
-        metadata_version,
-        image.snapshot_records(),
-    )?;
+    snapshot_file::write(&path, id, &header, metadata_version, image.snapshot_records())?;
     Ok(path)
 }
 

@@ -104,7 +104,7 @@ impl RoleRemovalPlan {
         let voters = self.controllers.clone();
         let header = SnapshotHeader { kraft_version: 1, voters, ..SnapshotHeader::of(&self.image) };
         let end = self.copy.end;
-        snapshot_file::write_with_checksums(
+        snapshot_file::write(
             &new_folder.join(end.file_name()),
             end,
             &header,

@@ -11,8 +11,8 @@ use crate::client::single_controller_connection::ControllerConnection;
 use crate::features::{KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_MIN, gate};
 use crate::ids::{ApiKey, listed};
 use crate::image::{BrokerRegistration, Image};
+use crate::records::Record;
 use crate::records::batch::Batch;
-use crate::records::current::MetadataRecord;
 use crate::security::ConnectionSecurity;
 use crate::settings::listeners::join;
 
@@ -66,8 +66,8 @@ fn has_zookeeper_records(image: &Image) -> bool {
 fn last_zookeeper_state(batches: impl Iterator<Item = Result<Batch>>) -> Result<Option<i8>> {
     let mut state = None;
     for batch in batches {
-        for record in batch?.decode_records()? {
-            if let MetadataRecord::ZkMigrationState(record) = record {
+        for record in batch?.decode()? {
+            if let Record::ZkMigrationState(record) = record {
                 state = Some(record.zk_migration_state);
             }
         }

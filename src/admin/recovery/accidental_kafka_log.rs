@@ -24,9 +24,6 @@ use crate::records::batch::Batch;
 use crate::settings::Settings;
 use crate::time_and_random::{Clock, SystemClock};
 
-/// The target that released versions log with; filters in `yakt.log` name it.
-const LOG_TARGET: &str = "yakt::node::offline::set_aside_accidental_kafka_log";
-
 /// The first segment of a log that begins at offset 0.
 const FIRST_SEGMENT: &str = "00000000000000000000.log";
 /// Prefix of the folder for the files; the time follows.
@@ -59,7 +56,6 @@ pub(super) fn set_aside_kafka_log(settings: &Settings) -> Result<Option<PathBuf>
     move_log(&folder, &archive)?;
     kafka_start_guard::write(directory)?;
     tracing::warn!(
-        target: LOG_TARGET,
         "an Apache Kafka controller was started on {path} and began an empty metadata log there. It was moved to {}. \
          Prevent that controller from starting again. Brokers that were restarted meanwhile may have marked replicas as \
          stray: see yakt strays",

@@ -48,8 +48,9 @@ pub struct StrayReplicas {
 }
 
 impl StrayReplicas {
-    /// Works like `find`, but with all options.
-    pub async fn find_with_options(file: &Path, options: &StrayOptions) -> Result<Self> {
+    /// Reads the disks of the broker with this properties file, which must be stopped, and the metadata of its
+    /// controllers. It changes nothing.
+    pub async fn find(file: &Path, options: &StrayOptions) -> Result<Self> {
         let controllers = BootstrapControllers::find(None, Some(file), None, &Settings::default())?;
         let properties = kafka_client::read_properties(file)?;
         let disks = BrokerLogDirs::read(&properties)?;

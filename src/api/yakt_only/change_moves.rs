@@ -210,7 +210,6 @@ impl MovesRequest {
             let names: BTreeSet<_> = topics.iter().collect();
             for name in names {
                 records.extend(undersized_topics::removal_record(ctx.image, name));
-                records.extend(throttles::unmark_internal_topic(ctx.image, name));
             }
         }
         if self.is_dry_run || self.is_read() {

@@ -17,7 +17,6 @@ use crate::features::METADATA_VERSION_MIN;
 use crate::ids::ApiKey;
 use crate::records::Record;
 use crate::records::batch::Batch;
-use crate::records::current::MetadataRecord;
 use crate::refusal::{self, Refusal};
 use crate::rules::{Decision, DecisionContext, ReadContext};
 
@@ -110,10 +109,10 @@ impl DryRunResult {
     }
 
     /// The records that would be written.
-    pub(crate) fn metadata_records(&self) -> anyhow::Result<Vec<MetadataRecord>> {
+    pub(crate) fn metadata_records(&self) -> anyhow::Result<Vec<Record>> {
         let Some(batch) = &self.batch else { return Ok(Vec::new()) };
         let batch = Batch(Bytes::from(STANDARD.decode(batch)?));
         batch.verify()?;
-        Ok(batch.decode_records()?)
+        Ok(batch.decode()?)
     }
 }

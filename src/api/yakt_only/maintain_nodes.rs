@@ -41,6 +41,9 @@ pub struct MaintenanceRequest {
     pub is_dry_run: bool,
     /// Whether a command sends it, and not the HTTP API.
     pub is_command: bool,
+    /// Whether a warning refuses the stop.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_strict: bool,
 }
 
 /// What a [`MaintenanceRequest`] does.
@@ -92,13 +95,12 @@ impl MaintenanceRequest {
         }
     }
 
-    /// As [`check_stop`](Self::check_stop). Voters count if they have caught up since `began`.
+    /// The result of the check that this request needs, if it needs one. Voters count if they have caught up since `began`.
     pub(crate) fn stop_report(
         &self,
         view: &ReadContext<'_>,
         doubts: &BrokerDoubts,
         began: Millis,
-        is_strict: bool,
     ) -> Option<StopReport> {
         if !self.needs_stop_check(view.image) {
             return None;
@@ -113,11 +115,11 @@ impl MaintenanceRequest {
             demoted_brokers: &demoted_brokers,
             began,
         };
-        let mut report = check.report_with_causes(view, doubts);
+        let mut report = check.report(view, doubts);
         if takes_no_lock && !report.brokers.is_empty() && may_start_moves(view.image) {
             report.warnings.push(MOVES_WARNING.to_owned());
         }
-        if is_strict {
+        if self.is_strict {
             report.make_strict();
         }
         // `yakt observe` is not a member of the quorum.
@@ -152,7 +154,7 @@ impl MaintenanceRequest {
         if self.is_dry_run || self.is_read() {
             return Ok(Decision::answer(liveness));
         }
-        let decision = self.change_demotions(ctx, RequestMark::NONE, false)?;
+        let decision = self.change_demotions(ctx, RequestMark::NONE)?;
         Ok(decision.map(|refusal| {
             refusal.map_or(liveness, |report| YaktResponse::StopCheck(Box::new(report)))
         }))
@@ -164,10 +166,9 @@ impl MaintenanceRequest {
         &self,
         ctx: &DecisionContext<'_>,
         request: RequestMark,
-        is_strict: bool,
     ) -> Result<Decision<Option<StopReport>>, Refusal> {
         self.check_nodes(ctx)?;
-        let report = self.stop_report(ctx, &doubts_for_stop(ctx, request), ctx.now, is_strict);
+        let report = self.stop_report(ctx, &doubts_for_stop(ctx, request), ctx.now);
         Ok(match report.filter(|report| !report.can_stop) {
             None => Decision::write(self.demotion_records(ctx.image), None),
             refusal => Decision::answer(refusal),

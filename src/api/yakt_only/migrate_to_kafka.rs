@@ -60,7 +60,7 @@ pub struct NewController {
 
 impl MigrateToKafka {
     pub(super) fn decide(&self, ctx: &DecisionContext<'_>) -> Decision<YaktResponse> {
-        let mut obstacles = self.general_migration_blockers(ctx);
+        let mut obstacles = self.general_migration_blockers();
         let mut successors = Vec::new();
         let mut voters = Vec::new();
         for id in self.to.iter().copied().take(NEW_CONTROLLERS_MAX) {
@@ -98,7 +98,7 @@ impl MigrateToKafka {
         })
     }
 
-    fn general_migration_blockers(&self, ctx: &DecisionContext<'_>) -> Vec<String> {
+    fn general_migration_blockers(&self) -> Vec<String> {
         let mut obstacles = Vec::new();
         let is_duplicate =
             |(index, id)| self.to.iter().take(index).any(|earlier_id| earlier_id == id);
@@ -107,13 +107,6 @@ impl MigrateToKafka {
         }
         if self.to.iter().enumerate().any(is_duplicate) {
             obstacles.push("a controller is named twice".to_owned());
-        }
-        if !ctx.soft_state.broker_logs.supports_handover {
-            obstacles.push(
-                "some nodes of this quorum do not respond, or run a release that does not support \
-                 the migration: start all of them with this release, or remove them"
-                    .to_owned(),
-            );
         }
         obstacles
     }
@@ -223,7 +216,6 @@ mod tests {
     /// A cluster with broker 1 and the observers 41 to 43.
     fn cluster_fixture() -> TestCluster {
         let mut fixture = TestCluster::new().with_brokers(1).clear_records();
-        fixture.soft_state.broker_logs.supports_handover = true;
         for id in [41, 42, 43] {
             register_controller(&mut fixture, id, 30);
             let end_offset = fixture.image.end_offset();
@@ -350,11 +342,6 @@ mod tests {
         assert_migration_blocked(&[41, 1], |_| {}, "controller 1 has the id of a broker");
         assert_migration_blocked(&[NODE.0], |_| {}, "the id of a node of this quorum");
         assert_migration_blocked(&[41, 44], |_| {}, "controller 44 does not follow");
-        assert_migration_blocked(
-            &[41],
-            |fixture| fixture.soft_state.broker_logs.supports_handover = false,
-            "does not support the migration",
-        );
         assert_migration_blocked(
             &[41],
             |fixture| fixture.now += 3_001,

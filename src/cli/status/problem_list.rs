@@ -1,31 +1,27 @@
-//! The lines of the status about its problems: short with one list of steps, or with all details.
+//! The lines of the status about its problems: short with one list of steps, or with all health.
 //!
 //! All text is escaped, because it can come from any release.
 
-use crate::admin::inspect::StatusDetails;
-use crate::rules::health::{HealthProblem, RepairStep, causes_first, next_steps};
+use crate::rules::health::{HealthAssessment, HealthProblem, RepairStep, causes_first, next_steps};
 use crate::text_escaping::escape_line;
 
 /// The short form names further objects of a problem only within this length.
 const NAMES_BYTES_MAX: usize = 28;
 const MANUAL_LOCATION: &str = "The packages install docs/ in /usr/share/doc/yakt.";
 
-pub(super) fn format_problems_and_steps(
-    problems: &[HealthProblem],
-    details: &StatusDetails,
-) -> Vec<String> {
+pub(super) fn format_problems_and_steps(health: &HealthAssessment) -> Vec<String> {
     let mut lines = Vec::new();
-    for problem in causes_first(problems, &details.remedies) {
+    for problem in causes_first(&health.problems, &health.remedies) {
         lines.push(format_title(problem, &first_names(problem)));
         // Controllers up to 0.4.0 have their advice only in the hint.
-        if details.remedies.iter().all(|remedy| remedy.problem != problem.name) {
+        if health.remedies.iter().all(|remedy| remedy.problem != problem.name) {
             lines.push(format_detail(&problem.hint));
         }
-        lines.extend(details.causes.get(&*problem.name).map(|cause| format_detail(cause)));
+        lines.extend(health.causes.get(&*problem.name).map(|cause| format_detail(cause)));
     }
 
     let (fallbacks, steps): (Vec<_>, Vec<_>) =
-        next_steps(&details.remedies).into_iter().partition(|step| step.is_fallback);
+        next_steps(&health.remedies).into_iter().partition(|step| step.is_fallback);
     lines.extend((!steps.is_empty()).then(|| "Next steps".to_owned()));
     lines.extend(
         (1..).zip(&steps).map(|(number, step)| format!("{number:3}. {}", escape_line(&step.text))),
@@ -34,12 +30,9 @@ pub(super) fn format_problems_and_steps(
     with_manual_location(lines)
 }
 
-pub(super) fn format_problems_with_hints(
-    problems: &[HealthProblem],
-    details: &StatusDetails,
-) -> Vec<String> {
+pub(super) fn format_problems_with_hints(health: &HealthAssessment) -> Vec<String> {
     let mut lines = Vec::new();
-    for problem in causes_first(problems, &details.remedies) {
+    for problem in causes_first(&health.problems, &health.remedies) {
         let mut names = problem.objects.join(", ");
         if (1..problem.count).contains(&problem.objects.len()) {
             names += &format!(" and {} more", problem.count - problem.objects.len());

@@ -17,7 +17,7 @@ pub(crate) struct LeaderSearches(BTreeMap<(BrokerId, BrokerId), Ticks>);
 impl LeaderSearches {
     pub(super) fn note_report(&mut self, report: &NodeReport, now: Ticks) {
         for id in report.searching_brokers.iter().take(SEARCHES_MAX - self.0.len()) {
-            self.0.insert((BrokerId(*id), BrokerId(report.condition.node_id)), now);
+            self.0.insert((BrokerId(*id), BrokerId(report.node_id)), now);
         }
     }
 

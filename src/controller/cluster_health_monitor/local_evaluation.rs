@@ -9,8 +9,7 @@ use crate::controller::read_context::view;
 use crate::feed::PublishedState;
 use crate::locks::lock;
 use crate::rules::health::{
-    self, BrokerEvidence, ClusterCondition, ClusterHealth, HealthAssessment, HealthEvidence,
-    NodeCondition, NodeReport, PartitionProblems,
+    self, BrokerEvidence, HealthAssessment, HealthEvidence, NodeReport, PartitionProblems,
 };
 use crate::rules::moves::intent::MoveIntent;
 use crate::rules::moves::summary::OperationKind;
@@ -42,33 +41,30 @@ impl HealthMonitor {
         let unreported_ms = state.note_unreported(unreported_voters, ticks);
         let events = Arc::clone(&state.events);
         drop(state);
-        let nodes: Vec<_> = reports.iter().map(|report| report.condition.clone()).collect();
         let mut replicas = quorum.replicas.as_ref().clone();
         replicas.extend(self.fetch_server.observer_rows(quorum.epoch));
         let caller = Caller::internal();
-        let cluster = ClusterCondition {
-            view: view(&published_state, &self.settings, &caller, 0),
-            replicas: &replicas,
-            diverged_brokers: &self.fetch_server.observers().diverged_brokers().all(),
-            refused_brokers: &self.observations.refused_registrations.current(ticks),
-            divergence: (published_state.divergence.as_deref())
-                .or_else(|| reports.iter().find_map(|report| report.divergence.as_deref())),
-            nodes: &nodes,
-            now,
-            leading_ms,
-        };
+        let view = view(&published_state, &self.settings, &caller, 0);
+        let diverged_brokers = self.fetch_server.observers().diverged_brokers().all();
+        let refused_brokers = self.observations.refused_registrations.current(ticks);
         let image = &published_state.image;
         let moves = self.move_service.get().filter(|_| quorum.active);
         let move_report = moves.and_then(|moves| moves.current_report(&published_state));
         let operations = move_report
             .as_ref()
             .map(|_| OperationKind::requested_operations(&MoveIntent::of(image), image));
-        let policy = TopicPolicy::from_cache(cluster.view.image, &lock(&self.policy_cache));
-        let partitions = self.shared_partition_scan(&cluster.view);
+        let policy = TopicPolicy::from_cache(image, &lock(&self.policy_cache));
+        let partitions = self.shared_partition_scan(&view);
         self.log_new_waits(&partitions, quorum.leads());
-        let metadata = HealthEvidence::of(&cluster, Some(partitions));
+        let metadata = HealthEvidence::of(view, now, Some(partitions));
         let observed_quorum = lock(&self.observations.quorum).clone();
         health::assess(&HealthEvidence {
+            replicas: &replicas,
+            diverged_brokers: &diverged_brokers,
+            refused_brokers: &refused_brokers,
+            divergence: (published_state.divergence.as_deref())
+                .or_else(|| reports.iter().find_map(|report| report.divergence.as_deref())),
+            leading_ms,
             brokers: BrokerEvidence { events, ..self.evidence_of_leader(&published_state) },
             quorum: observed_quorum,
             is_leader_unreachable,
@@ -94,8 +90,8 @@ impl HealthMonitor {
                 state.node_conditions.values().filter(|it| now.ms_since(it.0) <= REPORT_AGE_MS_MAX);
             reports.extend(recent.map(|(_, report)| report.clone()));
         }
-        reports.sort_by_key(|report| report.condition.node_id);
-        reports.dedup_by_key(|report| report.condition.node_id);
+        reports.sort_by_key(|report| report.node_id);
+        reports.dedup_by_key(|report| report.node_id);
         let caller = Caller::internal();
         let view = view(published_state, &self.settings, &caller, 0);
         let (logins, heartbeats) =
@@ -177,15 +173,6 @@ impl HealthMonitor {
         }
     }
 
-    pub(super) fn add_policy_problems(&self, health: &mut ClusterHealth) {
-        let published_state = self.current_state();
-        let caller = Caller::internal();
-        let view = view(&published_state, &self.settings, &caller, 0);
-        if let Some(policy) = TopicPolicy::from_cache(view.image, &lock(&self.policy_cache)) {
-            health.add_policy_problems(&view, &policy);
-        }
-    }
-
     /// The host of a broker is the one from which it has last sent a request, or else the one that it advertises.
     fn brokers_with_failed_logins(&self, published_state: &PublishedState) -> Vec<i32> {
         let hosts = self.observations.failed_logins.recent_hosts(self.clock.ticks());
@@ -199,16 +186,7 @@ impl HealthMonitor {
     }
 
     pub(super) fn local_report(&self) -> NodeReport {
-        let bytes = |bytes: i64| u64::try_from(bytes).ok().filter(|bytes| *bytes > 0);
-        let condition = NodeCondition {
-            node_id: self.settings.node_id.0,
-            // 0 means "not measured" only while the size is unknown, too.
-            disk_free_bytes: bytes(self.metrics.disk_free_bytes.get())
-                .or_else(|| bytes(self.metrics.disk_size_bytes.get()).map(|_| 0)),
-            disk_size_bytes: bytes(self.metrics.disk_size_bytes.get()),
-            certificate_ends_ms: self.metrics.certificate_ends_ms.get(),
-            old_controller_leads: self.metrics.old_controllers_active.get() > 0,
-        };
+        let host = *lock(&self.observations.host);
         let published_state = Arc::clone(&self.published_state.borrow());
         let foreign_brokers =
             self.fetch_server.foreign_brokers().current(&published_state.image, self.clock.ticks());
@@ -218,7 +196,11 @@ impl HealthMonitor {
         let brokers_of_other_quorums =
             lock(&self.observations.brokers_of_other_quorums).iter().map(|id| id.0).collect();
         NodeReport {
-            condition,
+            node_id: self.settings.node_id.0,
+            disk_free_bytes: host.disk_free_bytes,
+            disk_size_bytes: host.disk_size_bytes,
+            certificate_ends_ms: host.certificate_ends_ms,
+            old_controller_leads: host.old_controller_leads,
             denied_brokers: Vec::new(),
             lockout_commands: Vec::new(),
             claimed_brokers: Vec::new(),
@@ -230,7 +212,7 @@ impl HealthMonitor {
             measurement,
             has_answered_fetch: false,
             searching_brokers: Vec::new(),
-            version: Some(RELEASE_AND_COMMIT.to_owned()),
+            version: RELEASE_AND_COMMIT.to_owned(),
             foreign_brokers: foreign_brokers.into_iter().map(|(id, name)| (id.0, name)).collect(),
         }
         .with_denials(&view, &self.observations.broker_logins, self.clock.ticks())

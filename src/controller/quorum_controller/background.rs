@@ -182,7 +182,7 @@ impl ActiveController<'_> {
             }
             DueTask::Leaderless(from) => {
                 let eligibility = LeaderEligibility::of(&ctx);
-                let decision = periodic_tasks::elect_leaderless_with(&ctx, &eligibility, from);
+                let decision = periodic_tasks::elect_leaderless(&ctx, &eligibility, from);
                 if let Some(remaining_ms) = eligibility.remaining_wait_ms() {
                     self.leader.schedule.note_limited_wait(remaining_ms, self.now.ticks);
                 }
@@ -201,7 +201,7 @@ impl ActiveController<'_> {
             }
             DueTask::Unclean(from) => {
                 let eligibility = LeaderEligibility::of(&ctx);
-                let decision = periodic_tasks::elect_unclean_with(&ctx, &eligibility, from);
+                let decision = periodic_tasks::elect_unclean(&ctx, &eligibility, from);
                 let remaining_wait_ms = eligibility.remaining_wait_ms();
                 self.leader.schedule.note_unclean_elections(decision.response, self.now.ticks);
                 if let Some(remaining_ms) = remaining_wait_ms {

@@ -8,7 +8,7 @@ use crate::controller::RecordOrigin;
 use crate::controller::{BackgroundTask, ChangeSource, Proposal, QuorumEvent};
 use crate::ids::{BrokerEpoch, BrokerId, Epoch, Millis, Offset, Uuid};
 use crate::image::Image;
-use crate::records::current::MetadataRecord;
+use crate::records::Record;
 use crate::refusal::Refusal;
 use crate::rules::block_registration_on_divergence::BrokerLogPositions;
 use crate::rules::mutation_quota::{QuotaBucket, QuotaOwner};
@@ -152,9 +152,8 @@ impl StepEffects {
 
 impl FenceCounts {
     /// Counts the record if it fences a broker.
-    pub(super) fn count_fencing(&mut self, record: &MetadataRecord, source: ChangeSource) {
-        if !matches!(record, MetadataRecord::BrokerRegistrationChange(change) if change.fenced == 1)
-        {
+    pub(super) fn count_fencing(&mut self, record: &Record, source: ChangeSource) {
+        if !matches!(record, Record::BrokerRegistrationChange(change) if change.fenced == 1) {
             return;
         }
         match source {
@@ -167,8 +166,8 @@ impl FenceCounts {
 
 impl ElectionCounts {
     /// Counts the election in this record, if any.
-    pub(super) fn count_election(&mut self, image: &Image, record: &MetadataRecord) {
-        let MetadataRecord::PartitionChange(change) = record else {
+    pub(super) fn count_election(&mut self, image: &Image, record: &Record) {
+        let Record::PartitionChange(change) = record else {
             return;
         };
         let leader = BrokerId(change.leader);

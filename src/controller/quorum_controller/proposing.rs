@@ -6,7 +6,6 @@ use crate::controller::{Proposal, RecordOrigin, operator_log};
 use crate::ids::BrokerId;
 use crate::image::partition_marks::contains_replaced_directory;
 use crate::records::Record;
-use crate::records::current::MetadataRecord;
 use crate::refusal::{self, Refusal};
 use crate::rules::maintenance::demotions::is_demotion_record;
 
@@ -19,7 +18,7 @@ impl ActiveController<'_> {
         origin: &RecordOrigin,
     ) -> Result<(), Refusal> {
         let has_demotion = records.iter().any(is_demotion_record);
-        let records: Vec<_> = records.into_iter().map(MetadataRecord::from).collect();
+        let records: Vec<_> = records.into_iter().map(Record::from).collect();
         self.add_to_batch(&records, sessionless_brokers, origin)?;
         if has_demotion {
             self.leader
@@ -31,7 +30,7 @@ impl ActiveController<'_> {
 
     fn add_to_batch(
         &mut self,
-        records: &[MetadataRecord],
+        records: &[Record],
         sessionless_brokers: &[BrokerId],
         origin: &RecordOrigin,
     ) -> Result<(), Refusal> {
@@ -134,13 +133,13 @@ impl ActiveController<'_> {
 }
 
 /// Whether the record makes a replica available again in a new directory.
-fn marks_replaced_directory(record: &MetadataRecord) -> bool {
-    let MetadataRecord::PartitionChange(change) = record else { return false };
+fn marks_replaced_directory(record: &Record) -> bool {
+    let Record::PartitionChange(change) = record else { return false };
     change.directories.as_deref().is_some_and(contains_replaced_directory)
 }
 
-fn is_unfence_record(record: &MetadataRecord) -> bool {
-    matches!(record, MetadataRecord::BrokerRegistrationChange(change) if change.fenced == -1)
+fn is_unfence_record(record: &Record) -> bool {
+    matches!(record, Record::BrokerRegistrationChange(change) if change.fenced == -1)
 }
 
 /// The request needs a record that brokers could not read (a string longer than 32,767 bytes, or a batch over

@@ -246,10 +246,8 @@ fn migrating_leader() -> Leader {
         last_caught_up_ms: leader.now.millis,
     };
     let followers = vec![follower];
-    let supports_migration = true;
     leader.step(ControllerEvent::BrokerLogs(BrokerLogPositions {
         followers,
-        supports_handover: supports_migration,
         ..BrokerLogPositions::default()
     }));
     leader.send_request(producer_ids_request(&fixture));

@@ -73,11 +73,27 @@ fn summarize_response(response: Option<FetchResponse>) -> (i16, i64, Vec<i64>) {
     (partition.error_code, partition.high_watermark, offsets)
 }
 
+async fn send_fetch(
+    server: &FetchServer,
+    request: &FetchRequest,
+    version: i16,
+) -> Option<FetchResponse> {
+    Some(server.handle_fetch(request, version, "CONTROLLER").await?.0)
+}
+
+async fn send_fetch_snapshot(
+    server: &FetchServer,
+    request: &FetchSnapshotRequest,
+    version: i16,
+) -> Option<FetchSnapshotResponse> {
+    Some(server.handle_fetch_snapshot(request, version, "CONTROLLER").await?.0)
+}
+
 #[tokio::test]
 async fn delayed_fetch_gets_next_committed_batch() {
     let node = test_node(leader_state());
     let request = fetch_request(5, 24, 60_000);
-    let fetch = node.fetch_server.fetch(&request, 18, "CONTROLLER");
+    let fetch = send_fetch(&node.fetch_server, &request, 18);
     let commit = async {
         tokio::task::yield_now().await;
         node.publish(|published_state| published_state.log.push(test_batch(24, 5, 3)));
@@ -92,7 +108,7 @@ async fn delayed_fetch_gets_next_committed_batch() {
 async fn delayed_fetch_returns_empty_on_timeout() {
     let node = test_node(leader_state());
     let request = fetch_request(5, 24, 1);
-    let fetch = node.fetch_server.fetch(&request, 18, "CONTROLLER");
+    let fetch = send_fetch(&node.fetch_server, &request, 18);
     let advance_clock = async {
         tokio::task::yield_now().await;
         node.clock.advance_ms(1);
@@ -108,7 +124,7 @@ async fn immediate_empty_fetch_updates_caught_up_time() {
     stale_request.topics[0].partitions[0].high_watermark = 22;
     for (at_ms, request) in [(1_000, fetch_request(5, 24, 0)), (1_001, stale_request)] {
         assert_eq!(
-            summarize_response(node.fetch_server.fetch(&request, 18, "CONTROLLER").await),
+            summarize_response(send_fetch(&node.fetch_server, &request, 18).await),
             (0, 24, vec![])
         );
         let caught_up_times: Vec<_> =
@@ -124,7 +140,7 @@ async fn delayed_fetch_resumes_after_leader_barrier() {
     state_before.quorum.active = false;
     let node = test_node(state_before);
     let request = fetch_request(5, 22, 60_000);
-    let fetch = node.fetch_server.fetch(&request, 18, "CONTROLLER");
+    let fetch = send_fetch(&node.fetch_server, &request, 18);
     let pass_barrier = async {
         tokio::task::yield_now().await;
         node.publish(|published_state| published_state.quorum.active = true);
@@ -137,7 +153,7 @@ async fn delayed_fetch_resumes_after_leader_barrier() {
 async fn delayed_error_completes_on_leader_election() {
     let node = test_node(follower_state(None));
     let request = fetch_request(5, 24, 60_000);
-    let fetch = node.fetch_server.fetch(&request, 18, "CONTROLLER");
+    let fetch = send_fetch(&node.fetch_server, &request, 18);
     let elect = async {
         tokio::task::yield_now().await;
         node.publish(|published_state| {
@@ -154,7 +170,7 @@ async fn delayed_error_completes_on_leader_election() {
 async fn delayed_fetch_closes_on_quorum_loss_or_shutdown() {
     let isolated_node = test_node(leader_state());
     let request = fetch_request(5, 24, 60_000);
-    let fetch = isolated_node.fetch_server.fetch(&request, 18, "CONTROLLER");
+    let fetch = send_fetch(&isolated_node.fetch_server, &request, 18);
     let lose_contact = async {
         tokio::task::yield_now().await;
         isolated_node.clock.advance_ms(3_001);
@@ -163,7 +179,7 @@ async fn delayed_fetch_closes_on_quorum_loss_or_shutdown() {
     assert_eq!(tokio::join!(fetch, lose_contact).0, None);
 
     let Node { published_state, fetch_server, clock: _clock } = test_node(leader_state());
-    let fetch = fetch_server.fetch(&request, 18, "CONTROLLER");
+    let fetch = send_fetch(&fetch_server, &request, 18);
     let stop = async {
         tokio::task::yield_now().await;
         drop(published_state);
@@ -176,7 +192,7 @@ async fn diverged_broker_is_tracked_until_logs_match() {
     let node = test_node(leader_state());
     let mut request = fetch_request(5, 30, 0);
     request.topics[0].partitions[0].high_watermark = 30;
-    let response = node.fetch_server.fetch(&request, 18, "CONTROLLER").await;
+    let response = send_fetch(&node.fetch_server, &request, 18).await;
     assert_eq!(summarize_response(response), (0, -1, vec![]));
     let diverged_brokers = node.fetch_server.observers().diverged_brokers();
     let [diverged_broker] = diverged_brokers.all()[..] else { panic!("one broker knows more") };
@@ -188,7 +204,7 @@ async fn diverged_broker_is_tracked_until_logs_match() {
     node.publish(|published_state| {
         published_state.contact.note_acknowledgement(node.clock.ticks())
     });
-    node.fetch_server.fetch(&request, 17, "CONTROLLER").await.unwrap();
+    send_fetch(&node.fetch_server, &request, 17).await.unwrap();
     assert!(diverged_brokers.all().is_empty());
 }
 
@@ -214,7 +230,7 @@ async fn broker_truncates_what_it_has_after_a_followed_copy() {
         let mut request = fetch_request(5, 12, 0);
         let partition = &mut request.topics[0].partitions[0];
         (partition.last_fetched_epoch, partition.high_watermark) = (last_epoch, high_watermark);
-        let response = server.fetch(&request, version, "CONTROLLER").await.unwrap();
+        let response = send_fetch(&server, &request, version).await.unwrap();
         let truncation_offset = response.responses[0].partitions[0].diverging_epoch.end_offset;
         let blocked_count = server.observers().diverged_brokers().all().len();
         let expected = if truncates { (10, 0) } else { (-1, 1) };
@@ -229,7 +245,7 @@ async fn snapshot_is_fetched_in_chunks() {
     let mut file = Vec::new();
     while file.len() < 10 {
         let request = snapshot_request(file.len()).with_max_bytes(4);
-        let response = node.fetch_server.fetch_snapshot(&request, 1, "CONTROLLER").await.unwrap();
+        let response = send_fetch_snapshot(&node.fetch_server, &request, 1).await.unwrap();
         let partition = &response.topics[0].partitions[0];
         assert_eq!((partition.error_code, partition.size), (0, 10));
         assert!(partition.unaligned_records.len() <= 4);
@@ -266,7 +282,7 @@ async fn broker_that_repeats_a_position_gets_small_chunks_for_that_download() {
         let request = snapshot_request(position * MIB)
             .with_replica_id(BrokerId(broker))
             .with_max_bytes(2 * MIB as i32);
-        let response = node.fetch_server.fetch_snapshot(&request, 1, "CONTROLLER").await.unwrap();
+        let response = send_fetch_snapshot(&node.fetch_server, &request, 1).await.unwrap();
         let chunk = &response.topics[0].partitions[0].unaligned_records;
         assert_eq!(chunk.len(), expected * MIB, "broker {broker} at {position} MiB");
     }
@@ -277,7 +293,7 @@ async fn broker_that_repeats_an_offset_gets_small_responses_unless_it_was_idle()
     let node = test_node(leader_state());
     let batch_count = async |offset| {
         let request = fetch_request(5, offset, 0).with_max_bytes(8 * MIB as i32);
-        summarize_response(node.fetch_server.fetch(&request, 17, "CONTROLLER").await).2.len()
+        summarize_response(send_fetch(&node.fetch_server, &request, 17).await).2.len()
     };
     // Two of these batches exceed 1 MiB.
     let records = 50_000;
@@ -310,7 +326,7 @@ async fn fetch_of_damaged_snapshot_waits_for_its_replacement() {
     for (is_replaced, expected) in [(true, (0, &b"0123456789"[..])), (false, (98, b""))] {
         let snapshots = snapshots_with(b"01234X6789");
         let node = test_node(PublishedState { snapshots: snapshots.clone(), ..leader_state() });
-        let fetch = node.fetch_server.fetch_snapshot(&request, 1, "CONTROLLER");
+        let fetch = send_fetch_snapshot(&node.fetch_server, &request, 1);
         let replace_or_wait = async {
             while snapshots[0].damage().is_none() {
                 tokio::task::yield_now().await;

@@ -50,12 +50,16 @@ fn fetch_request(params: FetchParams) -> FetchRequest {
 /// A decision in one line: the action, the wait, the error, the high watermark and the contents.
 fn describe_decision(decision: &FetchDecision) -> String {
     let (action, response) = match decision {
-        FetchDecision::Answer(response) => ("answer".to_owned(), response),
+        FetchDecision::Answer(response) | FetchDecision::Refuse(response, 0, _) => {
+            ("answer".to_owned(), response)
+        }
         FetchDecision::Records { response, offset, bytes_max, .. } => {
             (format!("records from {offset} up to {bytes_max} bytes"), response)
         }
         FetchDecision::Park(response, wait_ms) => (format!("park {wait_ms}"), response),
-        FetchDecision::Hold(response, wait_ms) => (format!("hold {wait_ms}"), response),
+        FetchDecision::Hold(response, wait_ms) | FetchDecision::Refuse(response, wait_ms, _) => {
+            (format!("hold {wait_ms}"), response)
+        }
         FetchDecision::AwaitSnapshot(response, wait_ms, end) => {
             (format!("await a snapshot at {end} {wait_ms}"), response)
         }
@@ -88,7 +92,12 @@ fn describe_decision(decision: &FetchDecision) -> String {
 #[track_caller]
 fn assert_decision(published_state: &PublishedState, params: FetchParams, expected: &str) {
     assert_eq!(
-        describe_decision(&decide(&fetch_request(params), published_state, &fetch_context())),
+        describe_decision(&decide_fetch(
+            &fetch_request(params),
+            published_state,
+            &fetch_context(),
+            None
+        )),
         expected
     );
 }
@@ -96,7 +105,7 @@ fn assert_decision(published_state: &PublishedState, params: FetchParams, expect
 #[test]
 fn wrong_cluster_or_topic_gets_top_level_error() {
     let top_level = |request: &FetchRequest| {
-        describe_decision(&decide(request, &leader_state(), &fetch_context()))
+        describe_decision(&decide_fetch(request, &leader_state(), &fetch_context(), None))
     };
     let valid_request = fetch_request(AT_END);
     let cluster = |id: &str| valid_request.clone().with_cluster_id(Some(id.to_owned().into()));
@@ -206,13 +215,23 @@ fn migrated_quorum_serves_last_epoch_then_redirects() {
         successor_fetch.replica_state.replica_id = BrokerId(41);
         successor_fetch.topics[0].partitions[0].replica_directory_id = Uuid::from_u128(41);
         assert_eq!(
-            describe_decision(&decide(&successor_fetch, &published_state, &fetch_context())),
+            describe_decision(&decide_fetch(
+                &successor_fetch,
+                &published_state,
+                &fetch_context(),
+                None
+            )),
             "close after 500"
         );
         successor_fetch.topics[0].partitions[0].fetch_offset = 22;
         let expected_text = "records from 22 up to 1048576 bytes, error 0 hw 24 leader 3000@5";
         assert_eq!(
-            describe_decision(&decide(&successor_fetch, &published_state, &fetch_context())),
+            describe_decision(&decide_fetch(
+                &successor_fetch,
+                &published_state,
+                &fetch_context(),
+                None
+            )),
             expected_text
         );
 
@@ -230,8 +249,12 @@ fn migrated_quorum_serves_last_epoch_then_redirects() {
         successor_fetch.topics[0].partitions[0].current_leader_epoch = 6;
         for voter_or_consumer in [41, -1] {
             successor_fetch.replica_state.replica_id = BrokerId(voter_or_consumer);
-            let decision =
-                describe_decision(&decide(&successor_fetch, &published_state, &fetch_context()));
+            let decision = describe_decision(&decide_fetch(
+                &successor_fetch,
+                &published_state,
+                &fetch_context(),
+                None,
+            ));
             assert_eq!(decision, "hold 50, error 6 hw -1 leader 42@6");
         }
     }
@@ -303,7 +326,7 @@ fn leader_at_an_outdated_address_is_not_named_to_brokers() {
         [(leader_state(), LOCAL_ID), (follower_state(Some(OTHER_ID)), OTHER_ID)]
     {
         let usual_decision = |request: &FetchRequest, state: &PublishedState| {
-            describe_decision(&decide(request, state, &fetch_context()))
+            describe_decision(&decide_fetch(request, state, &fetch_context(), None))
         };
         let request = fetch_request(AT_END);
         let of_consumer = request.clone().with_replica_state(ReplicaState::default());
@@ -345,7 +368,7 @@ fn removed_leader_closes_connections() {
 fn leader_without_quorum_closes_connections() {
     let decide_at = |published_state: &PublishedState, ms| {
         let ctx = FetchContext { now: Ticks(0).plus_ms(ms), ..fetch_context() };
-        describe_decision(&decide(&fetch_request(AT_END), published_state, &ctx))
+        describe_decision(&decide_fetch(&fetch_request(AT_END), published_state, &ctx, None))
     };
     let served_text = "park 500, error 0 hw 24 leader 3000@5";
     assert_eq!(decide_at(&leader_state(), 3_000), served_text);
@@ -392,10 +415,11 @@ fn replica_below_log_start_gets_latest_snapshot() {
     // Admitted brokers with a diverged log also get the snapshot.
     let fetch_as_admitted = |offset, last_epoch| {
         let ctx = FetchContext { trust: DivergenceStatus::Admitted, ..fetch_context() };
-        describe_decision(&decide(
+        describe_decision(&decide_fetch(
             &fetch_request(params(offset, last_epoch)),
             &published_state,
             &ctx,
+            None,
         ))
     };
     assert_eq!(fetch_as_admitted(12, 2), snapshot, "at its start, in another epoch");
@@ -410,7 +434,7 @@ fn replica_below_log_start_gets_latest_snapshot() {
 fn assert_decision_with_status(status: DivergenceStatus, params: FetchParams, expected: &str) {
     let ctx = FetchContext { trust: status, ..fetch_context() };
     assert_eq!(
-        describe_decision(&decide(&fetch_request(params), &leader_state(), &ctx)),
+        describe_decision(&decide_fetch(&fetch_request(params), &leader_state(), &ctx, None)),
         expected,
         "{status:?}"
     );
@@ -473,7 +497,7 @@ fn broker_truncates_records_that_it_has_never_applied() {
     assert_decision(&trimmed_state, params(11, 2, 8), &ahead_text("10@2"));
     assert_decision_with_status(DivergenceStatus::Blocked, params(12, 2, 8), &ahead_text("10@2"));
     let ctx = FetchContext { version: 17, ..fetch_context() };
-    let decision = decide(&fetch_request(params(12, 2, 8)), &leader_state(), &ctx);
+    let decision = decide_fetch(&fetch_request(params(12, 2, 8)), &leader_state(), &ctx, None);
     assert_eq!(describe_decision(&decision), ahead_text("10@2"));
 }
 
@@ -497,7 +521,12 @@ fn admitted_broker_truncates_only_at_startup() {
             trust: DivergenceStatus::Admitted,
             ..fetch_context()
         };
-        describe_decision(&decide(&fetch_request(params(i64::MAX)), &leader_state(), &ctx))
+        describe_decision(&decide_fetch(
+            &fetch_request(params(i64::MAX)),
+            &leader_state(),
+            &ctx,
+            None,
+        ))
     };
     assert_eq!(
         [old_version_decision(true), old_version_decision(false)],
@@ -533,7 +562,12 @@ fn fetch_at_log_end_waits_unless_watermark_advanced() {
     let old_version_ctx = FetchContext { version: 17, ..fetch_context() };
     let unknown_watermark_request = fetch_request(FetchParams { high_watermark: -1, ..AT_END });
     assert_eq!(
-        describe_decision(&decide(&unknown_watermark_request, &leader_state(), &old_version_ctx)),
+        describe_decision(&decide_fetch(
+            &unknown_watermark_request,
+            &leader_state(),
+            &old_version_ctx,
+            None
+        )),
         "park 500, error 0 hw 24 leader 3000@5"
     );
 }
@@ -562,7 +596,7 @@ fn replica_with_leader_id_is_rejected() {
     let state = ReplicaState::default().with_replica_id(BrokerId(LOCAL_ID));
     let duplicate_request = fetch_request(AT_END).with_replica_state(state);
     let FetchDecision::Hold(response, _) =
-        decide(&duplicate_request, &leader_state(), &fetch_context())
+        decide_fetch(&duplicate_request, &leader_state(), &fetch_context(), None)
     else {
         panic!("it is refused")
     };
@@ -571,7 +605,7 @@ fn replica_with_leader_id_is_rejected() {
     assert_eq!(response, expected);
     let consumer = fetch_request(AT_END).with_replica_state(ReplicaState::default());
     assert_eq!(
-        describe_decision(&decide(&consumer, &leader_state(), &fetch_context())),
+        describe_decision(&decide_fetch(&consumer, &leader_state(), &fetch_context(), None)),
         "park 500, error 0 hw 24 leader 3000@5"
     );
 }
@@ -580,7 +614,7 @@ fn replica_with_leader_id_is_rejected() {
 fn leader_endpoint_matches_request_listener() {
     let endpoint = |published_state: &PublishedState, ctx: &FetchContext<'_>| {
         let (FetchDecision::Park(response, _) | FetchDecision::Hold(response, _)) =
-            decide(&fetch_request(AT_END), published_state, ctx)
+            decide_fetch(&fetch_request(AT_END), published_state, ctx, None)
         else {
             panic!("an answer without news waits")
         };
@@ -618,7 +652,7 @@ fn only_consumers_read_below_log_start() {
             fetch_request(FetchParams { offset, last_epoch, high_watermark: -1, ..AT_END });
         request.replica_state.replica_id = BrokerId(replica);
         matches!(
-            decide(&request, &published_state, &fetch_context()),
+            decide_fetch(&request, &published_state, &fetch_context(), None),
             FetchDecision::Records { .. }
         )
     };

@@ -29,7 +29,9 @@ fn snapshot_request(
 /// A decision in one line.
 fn describe_decision(decision: &FetchSnapshotDecision) -> String {
     let (action, response) = match decision {
-        FetchSnapshotDecision::Answer(response) => ("answer".to_owned(), response),
+        FetchSnapshotDecision::Answer(response) | FetchSnapshotDecision::Refuse(response, _) => {
+            ("answer".to_owned(), response)
+        }
         FetchSnapshotDecision::Piece { response, position, bytes_max, .. } => {
             (format!("piece {position}+{bytes_max}"), response)
         }
@@ -62,7 +64,7 @@ fn checks_run_in_kafka_order() {
     let published_state = state_with_snapshots(leader_state(), &[(0, 0), (2, 4)]);
     let check = |request: &FetchSnapshotRequest, expected: &str| {
         assert_eq!(
-            describe_decision(&decide(request, &published_state, &fetch_context())),
+            describe_decision(&decide_snapshot_fetch(request, &published_state, &fetch_context())),
             expected
         );
     };
@@ -95,7 +97,11 @@ fn only_active_leader_serves_chunks() {
     let with_snapshot = |published_state| state_with_snapshots(published_state, &[(2, 4)]);
     let decide_at = |published_state: &PublishedState, ms| {
         let ctx = FetchContext { now: Ticks(0).plus_ms(ms), ..fetch_context() };
-        describe_decision(&decide(&snapshot_request(5, (2, 4), 0), published_state, &ctx))
+        describe_decision(&decide_snapshot_fetch(
+            &snapshot_request(5, (2, 4), 0),
+            published_state,
+            &ctx,
+        ))
     };
     assert_eq!(decide_at(&with_snapshot(leader_state()), 3_001), "close");
     let mut before_barrier = with_snapshot(leader_state());

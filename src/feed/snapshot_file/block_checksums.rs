@@ -14,7 +14,7 @@ pub(crate) const BLOCK_BYTES: usize = 16 * 1024;
 
 /// The CRC-32C of the file up to each block, and that of the whole file. So one pass gives both.
 #[derive(Debug)]
-pub(crate) struct BlockChecksums {
+pub struct BlockChecksums {
     block_crcs: Vec<u32>,
     pub(crate) whole_file: FileChecksum,
 }

@@ -53,7 +53,8 @@ fn snapshot_round_trips_and_is_deterministic() {
     let dir = tempfile::tempdir().unwrap();
     for count in [1, 1024, 1025, 3000] {
         let path = dir.path().join(count.to_string());
-        let checksum = write(&path, ID, &snapshot_header(), 30, topic_records(count)).unwrap();
+        let checksum =
+            write(&path, ID, &snapshot_header(), 30, topic_records(count)).unwrap().whole_file;
         assert_eq!(read_snapshot(&path).unwrap(), (snapshot_header(), topic_records(count)));
         let bytes = fs::read(&path).unwrap();
         assert_eq!(
@@ -62,7 +63,9 @@ fn snapshot_round_trips_and_is_deterministic() {
         );
         let second_path = dir.path().join("again");
         assert_eq!(
-            write(&second_path, ID, &snapshot_header(), 30, topic_records(count)).unwrap(),
+            write(&second_path, ID, &snapshot_header(), 30, topic_records(count))
+                .unwrap()
+                .whole_file,
             checksum
         );
         fs::remove_file(second_path).unwrap();
@@ -123,7 +126,7 @@ fn kafkas_own_snapshots_are_read() {
         let (header, records) = read_snapshot(&dir.join(id.file_name())).unwrap();
         assert_eq!(header.kraft_version, 1);
         let path = target.path().join(id.file_name());
-        let checksum = write(&path, id, &header, 30, records.clone()).unwrap();
+        let checksum = write(&path, id, &header, 30, records.clone()).unwrap().whole_file;
         assert_eq!(read_snapshot(&path).unwrap(), (header, records));
         // Only times differ: Kafka's batches contain the time of writing.
         assert_eq!(checksum.bytes, fs::metadata(dir.join(id.file_name())).unwrap().len());
@@ -159,7 +162,8 @@ fn damaged_bytes_are_never_read() {
     {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(ID.file_name());
-        let checksum = write(&path, ID, &snapshot_header(), 30, topic_records(2_000)).unwrap();
+        let checksum =
+            write(&path, ID, &snapshot_header(), 30, topic_records(2_000)).unwrap().whole_file;
         let content = fs::read(&path).unwrap();
         let snapshot = Snapshot::open(dir.path(), ID).unwrap().with_written_checksum(checksum);
         let position = 2 * BLOCK_BYTES + 5;

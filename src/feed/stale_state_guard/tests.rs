@@ -75,7 +75,7 @@ impl Leader {
             .with_max_bytes(1)
             .with_topics(vec![topic]);
         let response =
-            self.fetch_server.fetch(&request, 18, "CONTROLLER").await.expect("a response");
+            self.fetch_server.handle_fetch(&request, 18, "CONTROLLER").await.expect("a response").0;
         let partition = &response.responses[0].partitions[0];
         let has_records = partition.records.as_ref().is_some_and(|records| !records.is_empty());
         match (partition.snapshot_id.end_offset, has_records, partition.high_watermark) {

@@ -40,7 +40,7 @@ function pattern(text) {
  */
 function useFilters(query) {
   const asked = new URLSearchParams();
-  for (const name of ["action", "key", "q", "chatter"]) {
+  for (const name of ["action", "key", "q", "routine"]) {
     const value = query.get(name);
     if (value) asked.set(name === "action" && value === "people" ? "by" : name, value);
   }
@@ -72,8 +72,8 @@ export function AllChanges() {
       <${Field} name="from" label="Since" hint="e.g. yesterday" />
       <${Field} name="to" label="Until" hint="e.g. 10:00 or -2h" />
       ${query.get("key") && html`<${Field} name="key" label="Key" />`}
-      <label class="tick"><input type="checkbox" checked=${query.get("chatter") === "true"}
-        onChange=${(/** @type {any} */ event) => filter({ chatter: event.target.checked ? "true" : "" })} /> Include ISR changes</label>
+      <label class="tick"><input type="checkbox" checked=${query.get("routine") === "true"}
+        onChange=${(/** @type {any} */ event) => filter({ routine: event.target.checked ? "true" : "" })} /> Include ISR changes</label>
     </form>
     ${wrong !== "" && html`<p class="band" role="alert">${wrong}</p>`}
     <${Answer} read=${read}>${(/** @type {any} */ it) => html`
@@ -99,12 +99,12 @@ function showOlder(next) {
 export function OneChange({ offset }) {
   const first = Number(offset);
   const isNumber = Number.isSafeInteger(first) && first >= 0;
-  const found = useRead(isNumber ? `/v1/audit?to=${first + 1}&fold=true&limit=1&chatter=true` : null, true);
+  const found = useRead(isNumber ? `/v1/audit?to=${first + 1}&fold=true&limit=1&routine=true` : null, true);
   const entry = found.data?.entries.find((/** @type {any} */ it) => it.offset === first);
   const began = entry?.began ?? entry;
   const range = entry && `from=${began.offset}&to=${first + entry.records}`;
   // The ISR changes of a large event would hide its other effects.
-  const difference = useRead(entry ? `/v1/diff?${range}&chatter=${began === entry}&limit=${DIFFERENCES}` : null, true);
+  const difference = useRead(entry ? `/v1/diff?${range}&routine=${began === entry}&limit=${DIFFERENCES}` : null, true);
   if (!isNumber || (found.data !== null && entry === undefined)) {
     return html`<h1>Change at offset ${offset}</h1><p class="band" role="alert">There is no change at this offset. <a href=${link("changes")}>All changes</a></p>`;
   }

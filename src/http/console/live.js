@@ -33,7 +33,7 @@ function committed() {
 }
 
 function open() {
-  source = new EventSource(routeUrl(`/v1/watch?chatter=true&fold=true${last && `&after=${last}`}`));
+  source = new EventSource(routeUrl(`/v1/watch?routine=true&fold=true${last && `&after=${last}`}`));
   const on = (/** @type {string} */ name, /** @type {(data: any) => void} */ hear) => {
     source?.addEventListener(name, (event) => {
       last = event.lastEventId;

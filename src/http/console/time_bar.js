@@ -47,7 +47,7 @@ export function useFirstChange() {
   const commits = useLive().commits;
   // The beginning of the log moves on, and the log of a new cluster is empty.
   useEffect(() => {
-    ask("/v1/audit?order=asc&limit=1&chatter=true").then(
+    ask("/v1/audit?order=asc&limit=1&routine=true").then(
       (found) => setFirst(found.entries[0]?.time ?? -1),
       () => setFirst((known) => known ?? 0),
     );

@@ -8,9 +8,9 @@ use super::offset_or_time::MomentJson;
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
 use crate::describe::ChangeDescription;
 use crate::ids::{Millis, Offset, Stamp};
+use crate::records::Record;
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
-use crate::records::current::MetadataRecord;
 use crate::records::special_meanings::QuorumTransfer;
 use crate::rules::stored_features::is_relocation;
 
@@ -169,7 +169,7 @@ pub(crate) fn api_name(source: ChangeSource) -> Option<String> {
 pub(super) fn change_reason(
     origin: &RecordOrigin,
     batch: &Batch,
-    records: &[MetadataRecord],
+    records: &[Record],
     control: &[ControlRecord],
 ) -> Option<&'static str> {
     let task = match origin.source {
@@ -181,10 +181,7 @@ pub(super) fn change_reason(
         BackgroundTask::Unknown if is_relocation(records) => "upgrade or downgrade of controllers",
         BackgroundTask::Term => match control {
             _ if batch.base_offset() == 0 => "cluster created",
-            [] if records
-                .iter()
-                .any(|record| matches!(record, MetadataRecord::FeatureLevel(_))) =>
-            {
+            [] if records.iter().any(|record| matches!(record, Record::FeatureLevel(_))) => {
                 "cluster created"
             }
             _ if QuorumTransfer::of(control).is_some() => "migration to Kafka's controllers",

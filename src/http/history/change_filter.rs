@@ -69,8 +69,6 @@ query_parameters! {
         q: Option<SearchText> = Text,
         /// true: include ISR changes and other routine changes of brokers.
         routine: Option<String> = Flag,
-        /// Another name of routine.
-        chatter: Option<String> = Flag,
     }
 }
 
@@ -239,8 +237,7 @@ impl ChangeFilter {
 impl ActionFilter {
     /// An error names the invalid value.
     pub(crate) fn validate(&self) -> Result<(), HttpError> {
-        parse_flag("routine", self.routine.clone())?;
-        parse_flag("chatter", self.chatter.clone()).map(drop)
+        parse_flag("routine", self.routine.clone()).map(drop)
     }
 
     /// Whether this change matches, including the search text.
@@ -269,7 +266,7 @@ impl ActionFilter {
     }
 
     fn shows_routine(&self) -> bool {
-        self.routine.as_deref().or(self.chatter.as_deref()) == Some("true")
+        self.routine.as_deref() == Some("true")
     }
 }
 

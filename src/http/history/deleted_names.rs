@@ -72,9 +72,7 @@ impl DeletedNames {
         )?);
         let mut wanted = FxHashSet::default();
         for logged_batch in &nearby_batches {
-            wanted.extend(
-                logged_batch.batch.decode_records()?.iter().filter_map(ObjectId::referenced_by),
-            );
+            wanted.extend(logged_batch.batch.decode()?.iter().filter_map(ObjectId::referenced_by));
         }
         let is_deleted = |object| !log.resource_names.knows(object);
         wanted.retain(|object| is_deleted(*object) && !cache.names.contains_key(object));

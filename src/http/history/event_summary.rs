@@ -5,7 +5,7 @@ use rustc_hash::FxHashSet;
 
 use crate::describe::ChangeDescription;
 use crate::ids::{NO_BROKER, TopicId};
-use crate::records::current::MetadataRecord;
+use crate::records::Record;
 use crate::text_phrases::count_text;
 
 /// So many changes of partitions need no summary.
@@ -22,10 +22,10 @@ pub(crate) struct PartitionEffects {
 
 impl PartitionEffects {
     /// `records`: all that the event wrote.
-    pub(super) fn from_records(records: &[MetadataRecord]) -> Self {
+    pub(super) fn from_records(records: &[Record]) -> Self {
         let mut effects = Self::default();
         for record in records {
-            let MetadataRecord::PartitionChange(change) = record else { continue };
+            let Record::PartitionChange(change) = record else { continue };
             if change.replicas.is_some()
                 || change.adding_replicas.is_some()
                 || change.removing_replicas.is_some()

@@ -14,9 +14,9 @@ use crate::describe::{ChangeDescription, PreviousState};
 use crate::feed::record_origin::LoggedBatch;
 use crate::ids::{BrokerId, Offset};
 use crate::image::Image;
+use crate::records::Record;
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
-use crate::records::current::MetadataRecord;
 
 impl CommittedLog {
     /// The entries of a batch that match the filter, in the order of the log.
@@ -83,7 +83,7 @@ pub(super) fn batch_audit_entries(
 /// The consecutive records of one origin.
 pub(super) struct OriginChanges<'a> {
     pub(super) head: EntryHead,
-    pub(super) records: &'a [MetadataRecord],
+    pub(super) records: &'a [Record],
     pub(super) changes: Vec<ChangeDescription>,
 }
 
@@ -144,7 +144,7 @@ pub(super) fn describe_by_origin(
     if !origins.iter().any(|(_, origin)| is_selected(origin)) {
         return Ok(false);
     }
-    let records = batch.decode_records()?;
+    let records = batch.decode()?;
     let control = batch.decode_control()?;
     let (names, has_unknown_names) = names.names_for(batch, &records, image_before)?;
     let mut previous_state = image_before.map(PreviousState::new);
@@ -159,12 +159,12 @@ pub(super) fn describe_by_origin(
         if !is_selected(origin) && previous_state.is_none() {
             continue;
         }
-        let mut changes = describe::describe_quorum_changes(&control, old_voters);
+        let mut changes = describe::describe_control_records(&control, old_voters);
         // The registration of a broker with many partitions takes several entries, and its epoch is as old as
         // the first of them.
         let is_http = matches!(origin.source, ChangeSource::Http);
         let since_offset = if is_http { first_offset } else { 0 };
-        changes.extend(describe::describe_changes_by(
+        changes.extend(describe::describe_changes(
             change_author(origin),
             since_offset,
             origin_records,
@@ -185,8 +185,8 @@ pub(super) fn describe_by_origin(
     Ok(has_unknown_names)
 }
 
-/// Works like `audit_entries`, but with a filter, and with old values if the state before the batch is given.
-pub(crate) fn matching_audit_entries(
+/// The entries of a batch that the filter selects, in the format of `/v1/audit`. They have old values if the state before the batch is given.
+pub(crate) fn audit_entries(
     logged_batch: &LoggedBatch,
     names: &impl NameSource,
     filter: &ChangeFilter,

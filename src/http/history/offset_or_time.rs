@@ -202,7 +202,6 @@ pub(crate) async fn get_time(
 mod tests {
     use super::OffsetOrTime::{Offset, Time};
     use super::*;
-    use crate::http::parse_offset_or_time;
 
     #[test]
     fn number_is_offset_unless_far_beyond_log_end() {
@@ -226,6 +225,6 @@ mod tests {
             );
             assert!(actual_warning.unwrap_or_default().contains(warning), "{text}");
         }
-        assert_eq!(parse_offset_or_time("-5", now), None);
+        assert!(OffsetOrTime::parse("-5", now, OFFSET_MAX).is_err());
     }
 }

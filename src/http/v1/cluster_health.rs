@@ -64,18 +64,28 @@ struct ProblemJson {
 impl From<HealthAssessment> for ClusterHealthJson {
     fn from(assessment: HealthAssessment) -> Self {
         let notes = assessment.notes().iter().map(HealthNote::full_text).collect();
-        let HealthAssessment { health, claims, remedies, causes, .. } = assessment;
+        let status = assessment.status();
+        let HealthAssessment {
+            node_id,
+            is_complete,
+            problems,
+            claims,
+            remedies,
+            causes,
+            moves,
+            ..
+        } = assessment;
         Self {
-            status: health.status(),
-            node_id: health.node_id,
-            is_complete: health.is_complete,
-            problems: health.problems.into_iter().map(ProblemJson::from).collect(),
+            status,
+            node_id,
+            is_complete,
+            problems: problems.into_iter().map(ProblemJson::from).collect(),
             claims,
             steps: next_steps(&remedies),
             remedies,
             causes,
             notes,
-            moves: health.moves,
+            moves,
         }
     }
 }

@@ -30,8 +30,6 @@ query_parameters! {
     pub(crate) struct PartitionsQuery {
         /// true: only partitions that have no leader, are under-replicated, or are being reassigned.
         unhealthy: Option<String> = Flag,
-        /// Another name of unhealthy.
-        unwell: Option<String> = Flag,
         /// Start at this partition.
         from: Option<String> = Range(i32::MIN.into(), i32::MAX.into()),
         /// Maximum number of partitions; default: all.
@@ -97,8 +95,8 @@ struct PartitionSelection {
 impl PartitionsQuery {
     /// `None`: the whole topic.
     fn parse_selection(&self) -> Result<Option<PartitionSelection>, HttpError> {
-        let Self { unhealthy, unwell, from, limit } = self;
-        let unhealthy_text = unhealthy.as_deref().or(unwell.as_deref());
+        let Self { unhealthy, from, limit } = self;
+        let unhealthy_text = unhealthy.as_deref();
         if unhealthy_text.is_none() && from.is_none() && limit.is_none() {
             return Ok(None);
         }

@@ -109,7 +109,7 @@ pub(crate) async fn plan_request(
     let (Some(response), Ok(records)) = (response, result.metadata_records()) else {
         return Err(refusal::internal().into());
     };
-    let mut changes = describe::describe_changes_by(
+    let mut changes = describe::describe_changes(
         describe::ChangeAuthor::Other,
         state.image.end_offset(),
         &records,

@@ -13,7 +13,7 @@ use super::dry_run::DryRun;
 use super::moves::EmptyBody;
 use crate::api::yakt_only::required_acls::CHANGE_DEMOTIONS;
 use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest};
-use crate::controller::maintenance_command::{CanStop, Demote, MaintenanceOrder};
+use crate::controller::maintenance_command::{CanStop, Demote};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
@@ -75,7 +75,7 @@ pub(crate) async fn get_stop_report(
 ) -> Result<JsonReply<StopReport>, HttpError> {
     let request = maintenance_request(parse_ids(&ids)?, MaintenanceAction::CanStop);
     context
-        .send_operation(CanStop(MaintenanceOrder { request, is_strict: query.strict }), &client)
+        .send_operation(CanStop(MaintenanceRequest { is_strict: query.strict, ..request }), &client)
         .await
 }
 
@@ -117,12 +117,12 @@ pub(crate) async fn change_demotion(
     let request =
         MaintenanceRequest { is_dry_run, ..maintenance_request(parse_ids(&ids)?, action) };
     context
-        .send_operation(Demote(MaintenanceOrder { request, is_strict: query.strict }), &client)
+        .send_operation(Demote(MaintenanceRequest { is_strict: query.strict, ..request }), &client)
         .await
 }
 
 fn maintenance_request(nodes: Vec<i32>, action: MaintenanceAction) -> MaintenanceRequest {
-    MaintenanceRequest { nodes, action, is_dry_run: false, is_command: false }
+    MaintenanceRequest { nodes, action, is_dry_run: false, is_command: false, is_strict: false }
 }
 
 fn parse_ids(text: &str) -> Result<Vec<i32>, HttpError> {

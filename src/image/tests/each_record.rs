@@ -120,7 +120,12 @@ fn controller_registers_reregisters_and_unregisters() {
     let controller_id = BrokerId(3000);
     builder.apply_record(UnregisterControllerRecord { controller_id });
     assert_eq!(builder.image.controllers().count(), 0);
-    assert!(builder.image.records().all(|record| !matches!(record, Record::RegisterController(_))));
+    assert!(
+        builder
+            .image
+            .snapshot_records()
+            .all(|record| !matches!(record, Record::RegisterController(_)))
+    );
     let deletions: Vec<_> = builder.image.deleted_since(0, ObjectKinds::CONTROLLER).collect();
     assert!(matches!(
         deletions[..],
@@ -359,7 +364,7 @@ fn acls_credentials_and_tokens_are_added_and_removed() {
     builder.apply_record(RemoveAccessControlEntryRecord { id });
     builder.apply_record(RemoveUserScramCredentialRecord { name: "u".to_owned(), mechanism: 1 });
     builder.apply_record(RemoveDelegationTokenRecord { token_id: "k".to_owned() });
-    assert_eq!(builder.image.records().count(), 0);
+    assert_eq!(builder.image.snapshot_records().count(), 0);
     assert_eq!(builder.image.changes(3, ObjectKinds::ALL).len(), 3, "three tombstones");
     let secrets = [&b"salt"[..], b"key"];
     let extra_state = builder.image.side_bytes();
@@ -433,11 +438,11 @@ fn transaction_commits_or_rolls_back_on_abort() {
 #[test]
 fn no_op_records_advance_end_offset() {
     let mut builder = image_with_broker();
-    let records_before: Vec<_> = builder.image.records().collect();
+    let records_before: Vec<_> = builder.image.snapshot_records().collect();
     builder.apply_record(NoOpRecord {});
     builder.apply_record(ZkMigrationStateRecord { zk_migration_state: 3 });
     assert_eq!(builder.image.end_offset(), 4);
-    assert!(builder.image.records().eq(records_before));
+    assert!(builder.image.snapshot_records().eq(records_before));
 }
 
 #[test]
@@ -576,7 +581,7 @@ fn snapshots_omit_fields_above_metadata_version() {
             eligible_leader_replicas,
             ..partition_record(0, 0, &[1])
         });
-        let records: Vec<_> = builder.image.records().collect();
+        let records: Vec<_> = builder.image.snapshot_records().collect();
         let Record::RegisterBroker(broker) = &records[1] else { panic!("{records:?}") };
         let Record::Partition(state) = &records[3] else { panic!("{records:?}") };
         assert_eq!(broker.cordoned_log_dirs.is_some(), cordoned);
@@ -604,7 +609,7 @@ fn snapshot_loader_rejects_corrupt_auxiliary_state() {
     let image = builder.image;
     let load_extra_state = |bytes: Vec<u8>| {
         let mut loader = SnapshotLoader::new(image.end_offset(), 1, Some(bytes.into()))?;
-        image.records().try_for_each(|record| loader.record(&record))?;
+        image.snapshot_records().try_for_each(|record| loader.load_record(&record))?;
         loader.finish()
     };
     let valid_bytes = image.side_bytes();

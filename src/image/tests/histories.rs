@@ -312,7 +312,7 @@ proptest! {
         let image = builder.image;
 
         prop_assert_eq!(&reload_image(&image, true), &image);
-        prop_assert!(reload_image(&image, false).records().eq(image.records()));
+        prop_assert!(reload_image(&image, false).snapshot_records().eq(image.snapshot_records()));
         let hashes = [&image, &reload_image(&image, true), &reload_image(&image, false)].map(|image| image.state_hash().unwrap());
         prop_assert_eq!(hashes, [hashes[0]; 3]);
         assert_matches_model(&image, &model);

@@ -12,7 +12,6 @@ use super::images_awaiting_commit::{ProposalPosition, ProposedImages};
 use super::leader_barrier::QuorumEventSender;
 use super::state_machine::StateMachine;
 use crate::controller::{Proposal, ProposalOutcome, QuorumEvent};
-use crate::quorum::encoding::log_format_version;
 use crate::quorum::encoding::log_format_version::LogFormatVersion;
 use crate::quorum::encoding::raft_values;
 use crate::quorum::openraft_types::{
@@ -58,11 +57,6 @@ impl Proposer {
             reporter,
             is_closed: AtomicBool::new(false),
         }
-    }
-
-    /// Whether all nodes run a release that supports the migration to other controllers.
-    pub(crate) fn supports_migration_to_kafka(&self) -> bool {
-        self.log_format.next_entry_format() >= log_format_version::MIGRATION_FORMAT_MIN
     }
 
     /// Refuses all further proposals, because the node stops.

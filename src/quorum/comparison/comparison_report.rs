@@ -1,5 +1,4 @@
-//! The clock and the state hashes of a node as bytes. They end the request and the response of Formats, where earlier releases
-//! ignore them.
+//! The clock and the state hashes of a node as bytes. They are a part of the request and the response of Formats.
 //!
 //! ```text
 //! system time i64 | hash version u8 | outvoted u8 | has a request u8, then its id i64 and offset i64
@@ -63,11 +62,8 @@ impl ComparisonReport {
         }
     }
 
-    /// The inverse of [`ComparisonReport::encode`]. Releases up to 54508c6 send no report.
-    pub(crate) fn decode(input: &mut ByteReader) -> Result<Option<Self>> {
-        if input.0.is_empty() {
-            return Ok(None);
-        }
+    /// The inverse of [`ComparisonReport::encode`].
+    pub(crate) fn decode(input: &mut ByteReader) -> Result<Self> {
         let system_time = input.read_i64()?;
         let mut state = StateReport {
             hash_version: input.read_u8()?,
@@ -80,7 +76,7 @@ impl ComparisonReport {
         for _ in 0..input.read_u8()? {
             state.hashes.push(StateHash { end_offset: input.read_i64()?, hash: input.read_u64()? });
         }
-        Ok(Some(Self { system_time, state }))
+        Ok(Self { system_time, state })
     }
 }
 
@@ -104,9 +100,8 @@ mod tests {
         assert_eq!(bytes, parts.concat());
         let decode =
             |bytes: &[u8]| ComparisonReport::decode(&mut ByteReader(bytes.to_vec().into()));
-        assert_eq!(decode(&[]).unwrap(), None);
         assert!((1..bytes.len()).all(|length| decode(&bytes[..length]).is_err()));
         bytes.push(9);
-        assert_eq!(decode(&bytes).unwrap(), Some(report));
+        assert_eq!(decode(&bytes).unwrap(), report);
     }
 }

@@ -15,7 +15,7 @@
 //! Each time is kept as its *origin*: the wall-clock time at tick 0 of this node. The origin of a clock changes only when it jumps
 //! or drifts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -52,7 +52,6 @@ pub(crate) struct QuorumClock {
 #[derive(Debug, Default)]
 struct ClockState {
     readings: BTreeMap<u64, PeerClockReading>,
-    nodes_without_clock: BTreeSet<u64>,
     /// The time of the last record in the log.
     log_time: Millis,
     /// Whether a majority has agreed at any time since the start.
@@ -100,22 +99,11 @@ impl QuorumClock {
     }
 
     /// Stores the system time of another node; `None` if its release reports none. `round_trip` is known for a response.
-    pub(crate) fn on_peer_time(
-        &self,
-        node: u64,
-        time: Option<Millis>,
-        round_trip: Option<Duration>,
-    ) {
+    pub(crate) fn on_peer_time(&self, node: u64, time: Millis, round_trip: Option<Duration>) {
         let mut state = lock(&self.state);
-        state.nodes_without_clock.remove(&node);
-        if state.readings.len() + state.nodes_without_clock.len() >= PEERS_MAX {
+        if state.readings.len() >= PEERS_MAX && !state.readings.contains_key(&node) {
             return;
         }
-        let Some(time) = time else {
-            state.readings.remove(&node);
-            state.nodes_without_clock.insert(node);
-            return;
-        };
         let delay =
             round_trip.filter(|round_trip| *round_trip <= ROUND_TRIP_MAX).map(|both| both / 2);
         if delay.is_some() || state.readings.get(&node).is_none_or(|reading| !reading.is_exact) {
@@ -137,12 +125,11 @@ impl QuorumClock {
         let (now, own_origin) = (self.ticks(), self.origin_of(self.system_time()));
         let state = &mut *lock(&self.state);
         state.readings.retain(|_, reading| now.ms_since(reading.read_at) <= READING_AGE_MAX_MS);
-        let mut peers = match other_voters {
+        let peers = match other_voters {
             Some(other_voters) => other_voters,
             None if state.readings.is_empty() => return,
             None => state.readings.keys().copied().collect(),
         };
-        peers.retain(|node| !state.nodes_without_clock.contains(node));
         let readings: Vec<(u64, PeerClockReading)> =
             peers.iter().filter_map(|node| Some((*node, *state.readings.get(node)?))).collect();
         let exact_readings = || readings.iter().filter(|(_, reading)| reading.is_exact);

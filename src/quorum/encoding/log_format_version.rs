@@ -20,8 +20,6 @@ use crate::locks::lock;
 
 /// The format that every release can read.
 pub(crate) const OLDEST: u8 = 1;
-/// Releases that read this format support the migration to other controllers.
-pub(crate) const MIGRATION_FORMAT_MIN: u8 = 2;
 /// Maximum number of nodes whose incompatibility is remembered. A quorum has far fewer.
 const LOGGED_NODES_MAX: usize = 1_000;
 
@@ -37,10 +35,6 @@ pub(crate) struct SupportedFormats {
 }
 
 impl SupportedFormats {
-    /// The formats of the first release, which does not report them.
-    pub(crate) const UNREPORTED: Self =
-        Self { oldest_format: OLDEST, newest_format: OLDEST, written_format: OLDEST };
-
     fn can_read(&self, format: u8) -> bool {
         (self.oldest_format..=self.newest_format).contains(&format)
     }
@@ -188,10 +182,10 @@ mod tests {
         let describe = |leader_formats, follower_formats| {
             describe_incompatibility((1, leader_formats), (2, follower_formats))
         };
-        assert_eq!(describe(formats(1, 2, 1), SupportedFormats::UNREPORTED), None);
+        assert_eq!(describe(formats(1, 2, 1), formats(1, 1, 1)), None);
         assert_eq!(describe(formats(1, 2, 2), formats(1, 3, 1)), None);
         for (follower_formats, range) in
-            [(SupportedFormats::UNREPORTED, "1 to 1"), (formats(3, 4, 3), "3 to 4")]
+            [(formats(1, 1, 1), "1 to 1"), (formats(3, 4, 3), "3 to 4")]
         {
             let message = describe(formats(1, 2, 2), follower_formats).unwrap();
             assert!(

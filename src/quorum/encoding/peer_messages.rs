@@ -18,8 +18,7 @@
 //! | 20100 | a Kafka request that a follower forwards | `controller/forwarded_request_codec.rs` | the same |
 //! | 20101 | another write that it forwards | the same | the same |
 //!
-//! The version is 0 unless the table names one. A node of the first release (0.1.0) closes the connection at
-//! another version, and logs a warning at each unknown key.
+//! The version is 0 unless the table names one.
 //!
 //! Every request below 20100 begins with a [`PeerRequestHeader`]: format u8 = 1, cluster id, sender's node id
 //! u64 and directory id, receiver's node id u64 and directory id (zero if unknown). Every response begins with a

@@ -3,8 +3,6 @@
 //! If one controller stops alone, brokers can use the others. If so many stop that no quorum remains, the brokers are
 //! probably stopping as well and still need this controller for their controlled shutdown. So a controller that stops
 //! tells the other voters, and learns whether they are stopping too.
-//!
-//! Nodes of the first release (0.1.0) close the connection at this request. Their state is unknown.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

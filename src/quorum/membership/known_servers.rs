@@ -36,7 +36,7 @@ pub(super) struct KnownServer {
 }
 
 impl KnownServer {
-    /// Compares the logs, and returns what the server says of its quorum. Releases up to 055ce0a7 say nothing.
+    /// Compares the logs, and returns what the server says of its quorum. Release 0.4.0 says nothing.
     pub(super) async fn exchange_status(
         &mut self,
         identities: &PeerIdentities,
@@ -44,11 +44,7 @@ impl KnownServer {
     ) -> Result<Option<QuorumStanding>> {
         let member = Member { directory_id: self.key.directory_id, ..Member::default() };
         let (connection, id) = (&mut self.connection, self.key.node_id);
-        let formats = request_formats(identities, log, connection, id, &member).await?;
-        // The first release closes the connection, and remembers nothing of this node.
-        if formats.is_none() && log.is_empty() {
-            identities.hard_states().note_informant(id);
-        }
+        request_formats(identities, log, connection, id, &member).await?;
         Ok(identities.divergence().standing_of(self.key))
     }
 }

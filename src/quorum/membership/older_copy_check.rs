@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::{self, Instant};
 
-use super::status_request::{has_majority_without_self, query_member};
+use super::status_request::query_member;
 use crate::ids::VotingStatus;
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::peers::peer_identities::PeerIdentities;
@@ -16,24 +16,22 @@ const RETRY_TIME_MAX: Duration = Duration::from_secs(2);
 /// The interval between two requests to a node that does not answer yet.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Makes a node that has just started ask the others, before it votes, which hard state they remember of it
-/// and whether they have the same log.
+/// Makes a node that has just started ask the others, before it votes, which hard state they remember of it,
+/// whether they have the same log, and which release they run.
 pub(crate) fn begin_startup_check(
     identities: &PeerIdentities,
     log: &RaftLog,
     is_initial_voter: bool,
 ) {
     let has_state = !log.is_empty();
-    let may_be_older_copy = has_state && has_majority_without_self(identities);
+    let is_one_of_several_voters = has_state
+        && identities.membership().local().status() == VotingStatus::Voter
+        && !identities.membership().other_voters().is_empty();
     let may_have_reused_id = !has_state && is_initial_voter;
-    if may_be_older_copy || may_have_reused_id {
+    if is_one_of_several_voters || may_have_reused_id {
         identities.hard_states().require_check_before_entries();
     }
-    identities.hard_states().set_check_pending(
-        has_state
-            && identities.membership().local().status() == VotingStatus::Voter
-            && !identities.membership().other_voters().is_empty(),
-    );
+    identities.hard_states().set_check_pending(is_one_of_several_voters);
 }
 
 /// Asks the others at start. Ends this node if its directory is an older copy, after it has told the others.

@@ -36,19 +36,15 @@ pub(crate) fn own_report(identities: &PeerIdentities) -> ComparisonReport {
 pub(crate) fn on_peer_report(
     identities: &PeerIdentities,
     node: u64,
-    report: Option<ComparisonReport>,
+    report: ComparisonReport,
     round_trip: Option<Duration>,
 ) {
-    identities.clock().on_peer_time(
-        node,
-        report.as_ref().map(|report| report.system_time),
-        round_trip,
-    );
+    identities.clock().on_peer_time(node, report.system_time, round_trip);
     // At once, because a node that has just started may be elected next.
     identities.update_clock();
     let directory = identities.membership().member_directory(node).unwrap_or_default();
     let has_same_log = !identities.divergence().is_node_diverged(node, directory);
-    let state = report.map(|report| report.state).filter(|_| has_same_log);
+    let state = has_same_log.then_some(report.state);
     identities.state_hashes().on_report(node, state, Instant::now());
 }
 

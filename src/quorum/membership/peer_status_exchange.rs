@@ -14,7 +14,6 @@ use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{self, Instant};
 
-use super::skip_used_terms;
 use super::status_request::{NoConnection, QueryResult, query_member};
 use crate::locks::lock;
 use crate::observations::quorum_observation::PeerContact;
@@ -22,7 +21,6 @@ use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::encoding::log_format_version::{
     OLDEST, SupportedFormats, describe_incompatibility,
 };
-use crate::quorum::encoding::peer_messages::PeerStatus;
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::{TypeConfig, kafka_node_id};
 use crate::quorum::peers::connect;
@@ -114,7 +112,7 @@ impl<'a> MemberExchanges<'a> {
             self.peer_formats.remove(&id);
             if let Ok((connection, peer_formats)) = result {
                 self.peer_formats.insert(id, peer_formats);
-                self.idle_connections.extend(connection.map(|connection| (id, connection)));
+                self.idle_connections.insert(id, connection);
             }
         }
     }
@@ -172,15 +170,6 @@ pub(crate) async fn negotiate_formats(
                 (id, peer_formats),
             );
             log_format.log_incompatibility(id, problem.as_deref());
-            let is_refused = identities
-                .last_reply(id)
-                .is_some_and(|peer_reply| peer_reply.status == PeerStatus::Refused);
-            if is_refused && peer_formats == SupportedFormats::UNREPORTED {
-                let term = raft.server_metrics().borrow_watched().vote.leader_id.term;
-                if let Err(error) = skip_used_terms::raise_peer_term(identities, id, term).await {
-                    tracing::debug!(%error, "node {id} does not accept this term yet");
-                }
-            }
         }
         let may_rejoin = exchanges.last_removal_at.is_some_and(|it| it.elapsed() < REJOIN_TIME_MAX);
         log_format.set_common_format(if may_rejoin { OLDEST } else { common_format });

@@ -1,8 +1,5 @@
 //! Both sides of the request Formats, in which two nodes exchange their status: log formats (`encoding/log_format_version.rs`), hard states
 //! (`peers/hard_states.rs`), log positions (`divergence.rs`), clocks and state hashes (`peer_comparison.rs`). The sender measures the round trip.
-//!
-//! Nodes of the first release (0.1.0) do not know this request. They answer Hello and close the connection. They read
-//! format 1 only. A node that stops at that moment does the same, but only once.
 
 use std::fmt;
 use std::time::Duration;
@@ -26,14 +23,14 @@ use crate::quorum::peers::connect::PeerMismatch;
 use crate::quorum::peers::hard_states::HardStateMessage;
 use crate::quorum::peers::peer_connection::PeerConnection;
 use crate::quorum::peers::peer_identities::PeerIdentities;
-use crate::quorum::peers::{connect, hello};
+use crate::quorum::peers::{connect, hello, old_releases};
 
 /// Time limit for a connection, and for each answer. A connection with TLS and SCRAM takes about seven round trips, and the answer
 /// to Hello can wait for two syncs. A member that does not answer counts as one that reads only the oldest format.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of [`query_member`].
-pub(super) type QueryResult = Result<(Option<PeerConnection>, SupportedFormats)>;
+pub(super) type QueryResult = Result<(PeerConnection, SupportedFormats)>;
 
 /// There was no connection to the member.
 #[derive(Debug)]
@@ -45,7 +42,7 @@ impl fmt::Display for NoConnection {
     }
 }
 
-/// The formats that a member reads, and the connection if it can be used again.
+/// The formats that a member reads, and the connection for the next request.
 pub(crate) async fn query_member(
     identities: &PeerIdentities,
     log: &RaftLog,
@@ -53,15 +50,19 @@ pub(crate) async fn query_member(
     existing_connection: Option<PeerConnection>,
 ) -> QueryResult {
     let member = identities.membership().member(id).context("it is no longer a member")?;
-    let Some(mut connection) = existing_connection else {
-        let mut connection = open_connection(identities, log, id, &member).await?;
-        return match request_formats(identities, log, &mut connection, id, &member).await? {
-            None => Ok((None, request_formats_again(identities, log, id, &member).await?)),
-            Some(peer_formats) => Ok((Some(connection), peer_formats)),
-        };
+    let is_new = existing_connection.is_none();
+    let mut connection = match existing_connection {
+        Some(connection) => connection,
+        None => open_connection(identities, log, id, &member).await?,
     };
-    let peer_formats = request_formats(identities, log, &mut connection, id, &member).await?;
-    Ok((Some(connection), peer_formats.context("it closed the connection")?))
+    let mut formats = request_formats(identities, log, &mut connection, id, &member).await?;
+    if is_new && formats.is_none() {
+        // A node that stops closes one new connection. Release 0.1.0 closes each.
+        connection = open_connection(identities, log, id, &member).await?;
+        let result = request_formats(identities, log, &mut connection, id, &member).await?;
+        formats = Some(result.ok_or_else(|| identities.old_releases().refuse(id))?);
+    }
+    Ok((connection, formats.context("it closed the connection")?))
 }
 
 /// Connects to a member and sends Hello. An error unless the member accepts it.
@@ -92,22 +93,6 @@ async fn open_connection(
     bail!(PeerMismatch(contact, hello_response.error_reason(id)))
 }
 
-/// Distinguishes a node of the first release from one that has stopped, after it closed a new connection.
-async fn request_formats_again(
-    identities: &PeerIdentities,
-    log: &RaftLog,
-    id: u64,
-    member: &Member,
-) -> Result<SupportedFormats> {
-    let mut connection = open_connection(identities, log, id, member).await?;
-    let formats = request_formats(identities, log, &mut connection, id, member).await?;
-    if formats.is_none() {
-        peer_comparison::on_peer_report(identities, id, None, None);
-        identities.hard_states().note_informant(id);
-    }
-    Ok(formats.unwrap_or(SupportedFormats::UNREPORTED))
-}
-
 /// Sends the request on a connection that has been used. `None`: the node closes the connection.
 pub(crate) async fn request_formats(
     identities: &PeerIdentities,
@@ -135,7 +120,17 @@ pub(crate) async fn request_formats(
         let (status, identity) = peer_messages::read_response_header(&mut input)?;
         ensure!(status == PeerStatus::Accepted, "its status is {status:?}");
         formats = Some(peer_messages::read_formats(&mut input)?);
-        if read_status(identities, log, identity, &mut input, Some(sent_at.elapsed()))? {
+        let round_trip = sent_at.elapsed();
+        let Some(status) = StatusMessage::decode(&mut input)? else {
+            return Err(identities.old_releases().refuse(id));
+        };
+        if status.standing.is_none() && !connection.has_accepted_release {
+            if old_releases::reports_old_release(connection, id).await? {
+                return Err(identities.old_releases().refuse(id));
+            }
+            connection.has_accepted_release = true;
+        }
+        if on_status(identities, log, identity, status, Some(round_trip)) {
             break;
         }
     }
@@ -158,16 +153,38 @@ pub(crate) fn write_status(
     identities.divergence().own_standing(is_lone_voter).encode(out);
 }
 
-/// Handles what follows the formats in that body. Returns whether both nodes agree on the relation of their logs.
-pub(crate) fn read_status(
+/// What follows the formats in that body.
+pub(crate) struct StatusMessage {
+    message: HardStateMessage,
+    report: LogReport,
+    comparison: ComparisonReport,
+    standing: Option<QuorumStanding>,
+}
+
+impl StatusMessage {
+    /// `None`: it ends before the comparison, as those of releases before 0.3.0 do.
+    pub(crate) fn decode(input: &mut ByteReader) -> Result<Option<Self>> {
+        let message = (!input.0.is_empty()).then(|| HardStateMessage::decode(input)).transpose()?;
+        let report = (!input.0.is_empty()).then(|| LogReport::decode(input)).transpose()?;
+        let (Some(message), Some(report), false) = (message, report, input.0.is_empty()) else {
+            return Ok(None);
+        };
+        let comparison = ComparisonReport::decode(input)?;
+        Ok(Some(Self { message, report, comparison, standing: QuorumStanding::decode(input)? }))
+    }
+}
+
+/// Handles the status in a request, or in a response with its round trip. Returns whether both
+/// nodes agree on the relation of their logs.
+pub(crate) fn on_status(
     identities: &PeerIdentities,
     log: &RaftLog,
     from: ReplicaKey,
-    input: &mut ByteReader,
+    StatusMessage { message, report, comparison, standing }: StatusMessage,
     round_trip: Option<Duration>,
-) -> Result<bool> {
-    let (message, report) = (HardStateMessage::decode(input)?, LogReport::decode(input)?);
-    let (comparison, standing) = (ComparisonReport::decode(input)?, QuorumStanding::decode(input)?);
+) -> bool {
+    // The sender of a request without a standing may run 0.3.0. This node's own request finds out.
+    let is_release_accepted = standing.is_some() || round_trip.is_some();
     if message.watermark().is_some() {
         identities.note(MemberEvent::LogSeenAt(from.node_id));
     }
@@ -192,11 +209,14 @@ pub(crate) fn read_status(
     // The message about another log names the leader of this standing.
     divergence.set_standing(from, standing);
     let relation = if has_rival || is_other_quorum {
-        divergence.mark_diverged(from, report.as_ref())
+        divergence.mark_diverged(from, Some(&report))
     } else {
-        on_peer_hard_state(identities, log, from, &message, report.as_ref())
+        on_peer_hard_state(identities, log, from, &message, &report)
     };
-    identities.hard_states().note_informant(from.node_id);
+    if is_release_accepted {
+        identities.old_releases().accept(from.node_id);
+        identities.hard_states().note_informant(from.node_id);
+    }
     // A node that only has the id of a member says nothing about that member, and the link to a non-member sets no time limit.
     if identities.membership().accepts_directory(from) {
         if let Some(time) =
@@ -206,7 +226,7 @@ pub(crate) fn read_status(
         }
         peer_comparison::on_peer_report(identities, from.node_id, comparison, round_trip);
     }
-    Ok(report.is_none_or(|report| report.relation == relation))
+    report.relation == relation
 }
 
 /// Checks whether a node that answered Hello on this connection can follow this leader. The error says why
@@ -218,10 +238,8 @@ pub(crate) async fn check_can_follow(
     id: u64,
     member: &Member,
 ) -> Result<()> {
-    let peer_formats = match request_formats(identities, log, connection, id, member).await? {
-        Some(formats) => formats,
-        None => request_formats_again(identities, log, id, member).await?,
-    };
+    let peer_formats = request_formats(identities, log, connection, id, member).await?;
+    let peer_formats = peer_formats.context("it closed the connection")?;
     ensure!(
         !identities.divergence().is_node_diverged(id, member.directory_id),
         "its metadata log has diverged from that of this quorum"
@@ -242,7 +260,7 @@ fn on_peer_hard_state(
     log: &RaftLog,
     from: ReplicaKey,
     message: &HardStateMessage,
-    report: Option<&LogReport>,
+    report: &LogReport,
 ) -> Relation {
     let is_known = message.watermark().and_then(|watermark| log.contains_committed(&watermark));
     let relation = identities.divergence().on_log_report(from, report, is_known);
@@ -270,7 +288,7 @@ fn on_peer_hard_state(
 }
 
 /// Whether the others can decide without this voter, so that its hard state matters to them.
-pub(super) fn has_majority_without_self(identities: &PeerIdentities) -> bool {
+fn has_majority_without_self(identities: &PeerIdentities) -> bool {
     identities.membership().local().status() == VotingStatus::Voter
         && identities.membership().other_voters().len() > 1
 }

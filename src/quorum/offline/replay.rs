@@ -27,7 +27,7 @@ use crate::quorum::log::{store_layout, unreadable_entries};
 use crate::quorum::openraft_types::LogId;
 use crate::quorum::publisher::Publisher;
 use crate::quorum::snapshot::SnapshotStore;
-use crate::records::current::MetadataRecord;
+use crate::records::Record;
 use crate::time_and_random::Clock;
 
 /// Number of entries that are applied at once.
@@ -210,10 +210,10 @@ impl LogReplay<'_> {
             let record_count = usize::try_from(batch.record_count()).unwrap_or(0);
             if batch.is_control() {
                 count("control".to_owned(), record_count);
-            } else if let Ok(records) = batch.decode_records() {
+            } else if let Ok(records) = batch.decode() {
                 records
                     .iter()
-                    .map(MetadataRecord::name)
+                    .map(Record::name)
                     .for_each(|name| count(name.to_shouty_snake_case(), 1));
             } else {
                 count("unreadable".to_owned(), record_count);

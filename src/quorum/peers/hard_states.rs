@@ -29,8 +29,7 @@ use crate::quorum::openraft_types::LogId;
 /// Maximum number of remembered voters. A quorum has far fewer.
 const PEERS_MAX: usize = 1_000;
 
-/// A node's own hard state, and the receiver's as the node remembers it. Releases that do not send it have an
-/// empty one.
+/// A node's own hard state, and the receiver's as the node remembers it.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct HardStateMessage {
     /// What is on its disk.
@@ -53,12 +52,8 @@ impl HardStateMessage {
         out.push(u8::from(self.is_outdated));
     }
 
-    /// The inverse of [`HardStateMessage::encode`]. Newer releases may append fields, and older ones send
-    /// nothing.
+    /// The inverse of [`HardStateMessage::encode`]. Newer releases may append fields.
     pub(crate) fn decode(input: &mut ByteReader) -> Result<Self> {
-        if input.0.is_empty() {
-            return Ok(Self::default());
-        }
         let hard_state = HardState::decode(input)?;
         let receiver_state = HardState::decode(input)?;
         Ok(Self { hard_state, receiver_state, is_outdated: input.read_bool()? })
@@ -208,10 +203,6 @@ mod tests {
         assert_eq!(
             HardStateMessage::decode(&mut ByteReader(bytes.clone().into())).unwrap(),
             message
-        );
-        assert_eq!(
-            HardStateMessage::decode(&mut ByteReader(Vec::new().into())).unwrap(),
-            HardStateMessage::default()
         );
         assert!(
             HardStateMessage::decode(&mut ByteReader(bytes[..bytes.len() - 1].to_vec().into()))

@@ -71,7 +71,7 @@ impl PeerClient {
         request: &AppendEntriesRequest<TypeConfig>,
         interval: Duration,
     ) -> Result<(PeerConnection, Bytes)> {
-        self.check_not_diverged()?;
+        self.check_not_refused()?;
         let mut connection = match open_connection {
             Some(connection) => connection,
             None => self.open_connection().await?,

@@ -14,13 +14,12 @@ use super::link_progress::Link;
 use super::peer_connection::PeerConnection;
 use super::peer_reply::PeerReply;
 use super::raft_network::PeerNetwork;
+use crate::build_info::TOO_OLD;
 use crate::environment::spawn;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages::{self, PeerStatus};
 use crate::quorum::log::quorum_state::HardState;
 use crate::quorum::openraft_types::{Member, TypeConfig};
-
-const LOG_TARGET: &str = "yakt::quorum::peers::reachability_log";
 
 /// One connection to one peer, for one purpose.
 pub(crate) struct PeerClient {
@@ -48,7 +47,7 @@ impl PeerClient {
     /// Logs that the peer does not answer, unless that is known. openraft would report every attempt.
     pub(super) fn note_failure(&self, error: &anyhow::Error) {
         if !self.with_link(|link| replace(&mut link.is_unreachable, true)) {
-            tracing::warn!(target: LOG_TARGET, "node {} does not answer: {error:#}", self.target_id);
+            tracing::warn!("node {} does not answer: {error:#}", self.target_id);
         }
     }
 
@@ -66,7 +65,7 @@ impl PeerClient {
     }
 
     /// An error if the peer must get no requests.
-    pub(super) fn check_not_diverged(&self) -> Result<()> {
+    pub(super) fn check_not_refused(&self) -> Result<()> {
         let (identities, id) = (&self.network.identities, self.target_id);
         let directory =
             identities.membership().member_directory(id).unwrap_or(self.member.directory_id);
@@ -74,13 +73,14 @@ impl PeerClient {
             !identities.divergence().is_node_diverged(id, directory),
             "its metadata log has diverged from this node's"
         );
+        ensure!(!identities.old_releases().contains(id), "it {TOO_OLD}");
         Ok(())
     }
 
     /// Takes the open connection or one from the pool, or opens one. Opening continues if the caller is dropped, and the pool
     /// gets the connection.
     pub(super) async fn connect(&mut self) -> Result<PeerConnection> {
-        self.check_not_diverged()?;
+        self.check_not_refused()?;
         let (pool, target) = (&self.network.pool, self.target_id);
         if let Some(connection) = self.connection.take().or_else(|| pool.take(target)) {
             return Ok(connection);
@@ -134,7 +134,7 @@ impl PeerClient {
         self.network.identities.set_last_reply(self.target_id, peer_reply);
         ensure!(status == PeerStatus::Accepted, "{}", peer_reply.error_reason(self.target_id));
         if self.with_link(|link| replace(&mut link.is_unreachable, false)) {
-            tracing::info!(target: LOG_TARGET, "node {} answers again", self.target_id);
+            tracing::info!("node {} answers again", self.target_id);
         }
         Ok(input)
     }

@@ -10,6 +10,7 @@ use super::addresses::PeerAddresses;
 use super::former_addresses::FormerAddresses;
 use super::hard_states::PeerHardStates;
 use super::identity_check::{ExcludedDirectories, IdentityCheck};
+use super::old_releases::OldReleases;
 use super::peer_reply::PeerReply;
 use super::round_trips::RoundTrips;
 use crate::ids::{Uuid, VotingStatus};
@@ -40,6 +41,7 @@ struct PeerIdentitiesInner {
     last_replies: Mutex<BTreeMap<u64, PeerReply>>,
     round_trips: RoundTrips,
     excluded_directories: ExcludedDirectories,
+    old_releases: OldReleases,
     peer_hard_states: PeerHardStates,
     divergence: Divergence,
     clock: Arc<QuorumClock>,
@@ -86,6 +88,7 @@ impl PeerIdentities {
             last_replies: Mutex::default(),
             round_trips: RoundTrips::default(),
             excluded_directories: ExcludedDirectories::default(),
+            old_releases: OldReleases::default(),
             peer_hard_states: PeerHardStates::default(),
             divergence: Divergence::default(),
             clock,
@@ -101,6 +104,10 @@ impl PeerIdentities {
 
     pub(crate) fn addresses(&self) -> &PeerAddresses {
         &self.0.addresses
+    }
+
+    pub(crate) fn old_releases(&self) -> &OldReleases {
+        &self.0.old_releases
     }
 
     pub(crate) fn round_trips(&self) -> &RoundTrips {

@@ -71,7 +71,7 @@ impl SnapshotFilePair {
                 let temporary = temp_path(&path);
                 fs::remove_file(&temporary).ok();
                 let version = image.features().metadata_version().unwrap_or_default();
-                let checksums = feed::write_with_checksums(
+                let checksums = feed::write(
                     &temporary,
                     id,
                     &SnapshotHeader::of(image),

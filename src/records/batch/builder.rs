@@ -7,8 +7,8 @@ use super::{
     LENGTH_PREFIX_BYTES, MAGIC, RawRecords, overwrite_bytes,
 };
 use crate::ids::{Epoch, Millis, Offset};
+use crate::records::Record;
 use crate::records::control::{ControlRecord, KEY_BYTES};
-use crate::records::current::MetadataRecord;
 use crate::records::field_codec::{self, DecodeError, EncodeError, RecordReader};
 
 /// A position in a growing batch, to which [`BatchBuilder::undo`] can return.
@@ -41,11 +41,11 @@ impl BatchBuilder {
         Self { attributes: CONTROL, ..Self::new(base_offset, epoch, time) }
     }
 
-    /// Appends a record in the version for `metadata_version`. On an error (see [`MetadataRecord::encode`], or
+    /// Appends a record in the version for `metadata_version`. On an error (see [`Record::encode`], or
     /// [`BATCH_BYTES_MAX`]) the batch stays unchanged.
-    pub(crate) fn push_record(
+    pub(crate) fn push(
         &mut self,
-        record: &MetadataRecord,
+        record: &Record,
         metadata_version: i16,
     ) -> Result<(), EncodeError> {
         let version = record.version_at(metadata_version)?;
@@ -69,17 +69,17 @@ impl BatchBuilder {
     }
 
     /// The data records after the mark, decoded from the written bytes.
-    pub(crate) fn decode_since(
+    pub(crate) fn read_since(
         &self,
         mark: BatchMark,
-    ) -> impl Iterator<Item = Result<MetadataRecord, DecodeError>> {
+    ) -> impl Iterator<Item = Result<Record, DecodeError>> {
         let raw_records = RawRecords {
             input: RecordReader::new(self.bytes.get(mark.size_bytes..).unwrap_or_default()),
             offset: self.base_offset + i64::from(mark.record_count),
             remaining_count: self.record_count - mark.record_count,
             is_control: false,
         };
-        raw_records.decode_each()
+        raw_records.decoded()
     }
 
     /// Epoch of the leader that writes it.
@@ -136,7 +136,7 @@ impl BatchBuilder {
         Ok(Batch(if is_oversized { self.bytes.to_vec().into() } else { self.bytes.freeze() }))
     }
 
-    /// Appends a control record; errors as [`BatchBuilder::push_record`].
+    /// Appends a control record; errors as [`BatchBuilder::push`].
     pub(super) fn push_control(&mut self, record: &ControlRecord) -> Result<(), EncodeError> {
         let value = record.encode_value()?;
         self.begin_record(Some(record), value.len())?;

@@ -19,7 +19,7 @@ fn assess_now(cluster: &TestCluster) -> HealthAssessment {
 
 #[track_caller]
 fn notes_of_healthy(assessment: &HealthAssessment) -> String {
-    assert_eq!(assessment.health.problems, []);
+    assert_eq!(assessment.problems, []);
     note_texts(assessment).join("\n")
 }
 
@@ -109,7 +109,7 @@ fn reassignment_is_a_problem_only_below_the_minimum() {
     assert_eq!(notes_of_healthy(&assess_now(&cluster)), "");
     let cluster = cluster.with_config(ConfigResource::topic("moved"), "min.insync.replicas", "2");
     let result = assess_now(&cluster);
-    assert_eq!(format_problems(&result.health.problems), ["under_min_isr_partitions 1: moved-0"]);
+    assert_eq!(format_problems(&result.problems), ["under_min_isr_partitions 1: moved-0"]);
     assert_eq!(actions(&result), "finish_reassignment [2]");
     let result = assess_now(&cluster.with_fenced_brokers(&[2]));
     assert_eq!(actions(&result), "check_brokers [2], check_brokers [2], replace_broker [2]");

@@ -14,8 +14,7 @@ use super::problem_kinds::ProblemKind;
 use super::remedies::AdvisedRemedy;
 use super::remedy_actions::RemedyAction;
 use super::{
-    ClusterHealth, HealthProblem, NodeReport, node_reports, operation_problems, refusals,
-    voter_defaults,
+    HealthProblem, NodeReport, node_reports, operation_problems, refusals, voter_defaults,
 };
 use crate::ids::{ApiKey, Millis};
 use crate::rules::ReadContext;
@@ -56,12 +55,19 @@ pub(crate) struct JudgedClaim {
     pub(crate) state: ClaimState,
 }
 
-/// The health of a cluster, as nodes send it. Releases up to 0.4.0 send neither claims nor remedies.
+/// The health of a cluster, as nodes send it. Release 0.4.0 sends neither claims nor remedies.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct HealthAssessment {
-    /// It has a problem exactly if a claim is not confirmed, so a program that reads only the problems gets the same verdict.
-    #[serde(flatten)]
-    pub(crate) health: ClusterHealth,
+pub struct HealthAssessment {
+    /// The node that has judged it.
+    pub(crate) node_id: i32,
+    /// Whether that node leads. Other nodes do not know the state of the controllers.
+    pub(crate) is_complete: bool,
+    /// In the order of their kinds. There is one exactly if a claim is not confirmed, so a program that reads only the
+    /// problems gets the same verdict.
+    pub(crate) problems: Vec<HealthProblem>,
+    /// The state of the controller's moves in one line, while an operation is requested. Only the leader knows it.
+    #[serde(default)]
+    pub(crate) moves: Option<String>,
     #[serde(default)]
     pub(crate) claims: Vec<JudgedClaim>,
     /// In the order in which to try them: causes before their consequences, and all fallbacks last.
@@ -72,12 +78,12 @@ pub(crate) struct HealthAssessment {
     pub(crate) causes: BTreeMap<String, String>,
     /// Releases up to 0.5.0 send only the next two fields. [`Self::notes`] reads both forms.
     #[serde(default)]
-    typed_notes: Vec<HealthNote>,
+    pub(super) typed_notes: Vec<HealthNote>,
     #[serde(default, rename = "notes")]
-    note_texts: Vec<String>,
+    pub(super) note_texts: Vec<String>,
     /// The number of the first texts that have values of settings.
     #[serde(default)]
-    setting_note_count: Option<usize>,
+    pub(super) setting_note_count: Option<usize>,
     /// Evidence is missing that is due in a moment, so the sender should ask again. The leader does not wait for it, because a
     /// follower's forwarded requests would wait, too.
     #[serde(default)]
@@ -89,7 +95,7 @@ pub(crate) fn assess(evidence: &HealthEvidence<'_>) -> HealthAssessment {
     use HealthClaim::*;
     let (controllers, brokers) = (ControllerProblems::new(evidence), BrokerProblems::new(evidence));
     let mut diagnoses = diagnose(evidence, &controllers, &brokers);
-    let view = &evidence.cluster.view;
+    let view = &evidence.view;
     // Only the active leader has a current image, and gets heartbeats and reports.
     let is_active = view.quorum.active;
     let evidence_by_claim = [
@@ -117,14 +123,13 @@ pub(crate) fn assess(evidence: &HealthEvidence<'_>) -> HealthAssessment {
     }
     let has = |kind| diagnoses.iter().any(|it| it.kind == kind);
     let is_provisional = has(ProblemKind::UnconfirmedBrokers)
-        && evidence.cluster.leading_ms < EVIDENCE_WAIT_MS_MAX
+        && evidence.leading_ms < EVIDENCE_WAIT_MS_MAX
         || has(ProblemKind::UnconfirmedControllers)
             && (!is_active || controllers.is_evidence_due());
 
     let causes = diagnoses.iter().filter_map(Diagnosis::name_and_cause).collect();
-    let (health, remedies) = summarize(evidence, diagnoses);
     let mut assessment =
-        HealthAssessment { health, claims, remedies, causes, is_provisional, ..Default::default() };
+        HealthAssessment { claims, causes, is_provisional, ..summarize(evidence, diagnoses) };
     assessment.set_notes(collect_notes(evidence, &controllers, &brokers));
     assessment
 }
@@ -134,7 +139,7 @@ fn collect_notes(
     controllers: &ControllerProblems<'_>,
     brokers: &BrokerProblems<'_>,
 ) -> Vec<HealthNote> {
-    let (view, reports) = (&evidence.cluster.view, evidence.reports);
+    let (view, reports) = (&evidence.view, evidence.reports);
     let mut notes = Vec::new();
     for (kind, texts) in [
         (NoteKind::OverriddenSetting, NodeReport::notes(reports)),
@@ -151,7 +156,7 @@ fn collect_notes(
 }
 
 /// Everything that contradicts a claim, or that it still lacks.
-pub(super) fn diagnose(
+fn diagnose(
     evidence: &HealthEvidence<'_>,
     controllers: &ControllerProblems<'_>,
     brokers: &BrokerProblems<'_>,
@@ -167,10 +172,7 @@ pub(super) fn diagnose(
 }
 
 /// The problems in the order of their kinds, and their remedies in the order in which to try them.
-pub(super) fn summarize(
-    evidence: &HealthEvidence<'_>,
-    mut diagnoses: Vec<Diagnosis>,
-) -> (ClusterHealth, Vec<AdvisedRemedy>) {
+fn summarize(evidence: &HealthEvidence<'_>, mut diagnoses: Vec<Diagnosis>) -> HealthAssessment {
     diagnoses.sort_by_key(|diagnosis| diagnosis.kind);
     let (mut problems, mut remedies) = (Vec::new(), Vec::new());
     for diagnosis in diagnoses {
@@ -180,17 +182,17 @@ pub(super) fn summarize(
         remedies.extend(advice.into_iter().map(|remedy| (level, remedy)));
     }
     remedies.sort_by_key(|(level, remedy)| (remedy.is_fallback, *level));
-    let quorum = evidence.cluster.view.quorum;
-    let health = ClusterHealth {
+    let quorum = evidence.view.quorum;
+    HealthAssessment {
         node_id: quorum.node_id,
         is_complete: quorum.active,
         problems,
         moves: evidence
             .moves
             .and_then(|(report, operations)| operation_problems::moves_line(report, operations)),
-        failed_dirs: evidence.partitions.failed_dirs.clone(),
-    };
-    (health, remedies.into_iter().map(|(_, remedy)| remedy).collect())
+        remedies: remedies.into_iter().map(|(_, remedy)| remedy).collect(),
+        ..HealthAssessment::default()
+    }
 }
 
 /// These problems with the causes first. Without remedies they keep their order.
@@ -204,6 +206,12 @@ pub(crate) fn causes_first<'a>(
 }
 
 impl HealthAssessment {
+    /// The health of Apache's controllers without a leader, of which nothing else is known.
+    pub(crate) fn without_leader() -> Self {
+        let problem = ProblemKind::NoLeader.of(1, []).advise(RemedyAction::CheckControllers);
+        Self { node_id: -1, problems: vec![problem.finish().0], ..Self::default() }
+    }
+
     pub(crate) fn notes(&self) -> Vec<HealthNote> {
         if !self.typed_notes.is_empty() {
             return self.typed_notes.clone();
@@ -222,7 +230,7 @@ impl HealthAssessment {
     }
 
     /// Sets both forms. The notes with values of settings must come first.
-    fn set_notes(&mut self, notes: Vec<HealthNote>) {
+    pub(crate) fn set_notes(&mut self, notes: Vec<HealthNote>) {
         let setting_notes = notes.iter().filter(|note| note.kind.has_values_of_settings());
         self.setting_note_count = Some(setting_notes.count());
         self.note_texts = notes.iter().map(|note| note.text.clone()).collect();
@@ -231,7 +239,7 @@ impl HealthAssessment {
 
     /// Removes what this caller could not get from Kafka: names of topics, and values of settings.
     pub(crate) fn hide_from(&mut self, caller: &ReadContext<'_>) {
-        self.health.hide_topics(caller);
+        self.hide_topics(caller);
         let authorizer = RequestAuthorizer::of(caller, ApiKey::Metadata);
         for note in &mut self.typed_notes {
             note.topics.retain(|name| {
@@ -245,7 +253,7 @@ impl HealthAssessment {
         let name = ProblemKind::IneffectiveSettings.name();
         let (setting_notes, mut notes): (Vec<_>, Vec<_>) =
             self.notes().into_iter().partition(|note| note.kind.has_values_of_settings());
-        let problem = self.health.problems.iter_mut().find(|it| it.name == name);
+        let problem = self.problems.iter_mut().find(|it| it.name == name);
         let authorizer = RequestAuthorizer::of(caller, ApiKey::DescribeConfigs);
         if problem.is_none() && setting_notes.is_empty()
             || authorizer.may_also(AclOperation::DescribeConfigs, AclResource::Cluster)

@@ -28,7 +28,7 @@ pub(super) fn assess_after(
 ) -> HealthAssessment {
     let (now, voters) = (cluster.now, &cluster.quorum.voters);
     let report = |node_id| NodeReport {
-        condition: NodeCondition { node_id, ..NodeCondition::default() },
+        node_id,
         defaults: protective_defaults(&cluster.settings),
         ..NodeReport::default()
     };
@@ -50,23 +50,15 @@ pub(super) fn assess_after(
     };
     edit(&mut observed);
     let Observed { replicas, reports, brokers, quorum, partitions } = observed;
-    let condition = ClusterCondition {
-        view: cluster.decision_context(0).view,
-        replicas: &replicas,
-        diverged_brokers: &[],
-        refused_brokers: &[],
-        divergence: None,
-        nodes: &[],
-        now,
-        leading_ms: 10_000,
-    };
     let result = assess(&HealthEvidence {
         reports: &reports,
         brokers,
         quorum,
-        ..HealthEvidence::of(&condition, partitions)
+        replicas: &replicas,
+        leading_ms: 10_000,
+        ..HealthEvidence::of(cluster.decision_context(0).view, now, partitions)
     });
-    assert_eq!(open_claims(&result).is_empty(), result.health.status() == "healthy");
+    assert_eq!(open_claims(&result).is_empty(), result.status() == "healthy");
     result
 }
 
@@ -146,8 +138,8 @@ fn findings_become_problems_also_those_of_a_later_release() {
         "offline_controllers 1: 3002",
         "new_kind 1: 3001",
     ];
-    assert_eq!(format_problems(&result.health.problems), expected);
-    let first = causes_first(&result.health.problems, &result.remedies)[0];
+    assert_eq!(format_problems(&result.problems), expected);
+    let first = causes_first(&result.problems, &result.remedies)[0];
     assert!(
         first
             .hint
@@ -175,7 +167,7 @@ fn remedy_without_a_leader_follows_from_the_answers_of_the_voters() {
         "correct_controller_login [3001], start_controllers [3002]"
     );
     assert!(!actions(&with(Answers, ClosedPort)).contains("recover"));
-    expect!["A majority of the voters must run on their own directories, and reach each other. Controllers 3001, 3002 run on an empty or another data directory, and cannot vote. Controller 3000 has a copy of the metadata. If controllers 3001, 3002 still have their disks, stop all of them, mount these disks or correct log.dirs, and start them. Only if a majority of the voters has lost its disks permanently, use `yakt recover`: see docs/lost-quorum.md. That can lose the changes that the chosen copy of the metadata lacks."].assert_eq(&with(OtherDirectory, OtherDirectory).health.problems[0].hint);
+    expect!["A majority of the voters must run on their own directories, and reach each other. Controllers 3001, 3002 run on an empty or another data directory, and cannot vote. Controller 3000 has a copy of the metadata. If controllers 3001, 3002 still have their disks, stop all of them, mount these disks or correct log.dirs, and start them. Only if a majority of the voters has lost its disks permanently, use `yakt recover`: see docs/lost-quorum.md. That can lose the changes that the chosen copy of the metadata lacks."].assert_eq(&with(OtherDirectory, OtherDirectory).problems[0].hint);
 }
 
 #[test]
@@ -205,7 +197,7 @@ fn broker_that_may_run_is_not_called_down() {
         actions(&refused),
         "correct_broker_login [2], correct_broker_login [2], replace_broker [2]"
     );
-    assert_eq!(refused.health.problems[1].summary, "1 broker is fenced");
+    assert_eq!(refused.problems[1].summary, "1 broker is fenced");
 }
 
 #[test]
@@ -234,7 +226,7 @@ fn different_defaults_are_a_note_whose_values_need_describe_configs() {
         // An older release reports none.
         it.reports[1].defaults.clear();
     });
-    assert_eq!(result.health.status(), "healthy");
+    assert_eq!(result.status(), "healthy");
     expect!["The voters differ in default.replication.factor: controller 3000 has 1; controller 3002 has 2. The leader applies its own file, so give all of them the same value."].assert_eq(&note_texts(&result).join("\n"));
     cluster.settings.authorizer_is_set = true;
     result.hide_from(&cluster.decision_context(0).view);
@@ -278,7 +270,7 @@ fn reported_text_has_no_control_characters_in_the_health() {
         }
         (report.denied_brokers, report.claimed_brokers) = (vec![(7, text())], vec![(8, text())]);
     });
-    let hints = result.health.problems.iter().map(|it| &*it.hint);
+    let hints = result.problems.iter().map(|it| &*it.hint);
     let remedies = result.remedies.iter().flat_map(|it| it.command.iter().chain([&it.text]));
     let notes = note_texts(&result);
     let texts =

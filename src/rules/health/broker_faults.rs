@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::partition_problems::ReplicationLink;
 use super::recent_events::RecentEvents;
 use super::refusals::refused_broker_ids;
-use super::{ClusterCondition, HealthEvidence, NodeReport, is_observer};
+use super::{HealthEvidence, NodeReport, is_observer};
 use crate::ids::{BrokerEpoch, BrokerId, Millis};
 use crate::image::Image;
 use crate::rules::maintenance::broker_reliability::report_timeout_ms;
@@ -81,20 +81,22 @@ pub(super) struct BrokerFaults {
 
 impl BrokerFaults {
     pub(super) fn find(all_evidence: &HealthEvidence<'_>) -> Self {
-        let HealthEvidence { cluster, brokers: evidence, partitions, reports, .. } = all_evidence;
-        let (image, links) = (cluster.view.image, &partitions.under_replicated.links);
+        let HealthEvidence { brokers: evidence, partitions, reports, .. } = all_evidence;
+        let (image, links) = (all_evidence.view.image, &partitions.under_replicated.links);
         let is_active = |id: &BrokerId| image.broker(*id).is_some_and(|broker| broker.is_active());
         let standstills = evidence.standstill_ms.iter();
         let stalled_brokers = standstills.filter(|(_, ms)| **ms > BROKER_FETCH_TIMEOUT_MS);
         let stalled_brokers = stalled_brokers.map(|(id, _)| *id).filter(is_active);
-        let fetch_times = cluster.replicas.iter().map(|row| (&row.id, &row.last_fetch_ms));
+        let fetch_times = all_evidence.replicas.iter().map(|row| (&row.id, &row.last_fetch_ms));
         // A Fetch can come over a connection from before a change of the password, so only a heartbeat clears a broker.
-        let heartbeating = running_brokers(cluster, evidence.heartbeat_times.iter());
+        let heartbeating = running_brokers(all_evidence, evidence.heartbeat_times.iter());
         let mut faults = Self {
-            without_metadata: stalled_brokers.chain(brokers_without_fetches(cluster)).collect(),
-            flapping: evidence.events.flapping_brokers(cluster.now).into_iter().collect(),
+            without_metadata: stalled_brokers
+                .chain(brokers_without_fetches(all_evidence))
+                .collect(),
+            flapping: evidence.events.flapping_brokers(all_evidence.now).into_iter().collect(),
             refused: refused_broker_ids(all_evidence),
-            running: &running_brokers(cluster, fetch_times) | &heartbeating,
+            running: &running_brokers(all_evidence, fetch_times) | &heartbeating,
             failed_logins: reports
                 .iter()
                 .flat_map(|it| &it.failed_logins)
@@ -103,7 +105,7 @@ impl BrokerFaults {
                 .collect(),
             ..Self::default()
         };
-        faults.unconfirmed = unconfirmed_brokers(cluster, evidence);
+        faults.unconfirmed = unconfirmed_brokers(all_evidence, evidence);
         // Only heartbeats can tell a broker that is down from one that runs and does not fetch.
         if evidence.receives_heartbeats {
             faults.without_metadata = &faults.without_metadata - &faults.unconfirmed;
@@ -111,20 +113,20 @@ impl BrokerFaults {
             faults.unconfirmed = &faults.unconfirmed - &faults.without_metadata;
         }
         let is_drop =
-            |link: &ReplicationLink| evidence.events.has_dropped(image, *link, cluster.now);
+            |link: &ReplicationLink| evidence.events.has_dropped(image, *link, all_evidence.now);
         faults.attribute_drops(&links.iter().copied().filter(is_drop).collect::<Vec<_>>());
-        faults.add_measurements(cluster, reports);
+        faults.add_measurements(all_evidence, reports);
         faults
     }
 
     /// A restart of a broker usually ends a repair, so the faults of earlier processes do not count.
-    fn add_measurements(&mut self, cluster: &ClusterCondition<'_>, reports: &[NodeReport]) {
-        for broker in cluster.view.image.brokers() {
+    fn add_measurements(&mut self, all_evidence: &HealthEvidence<'_>, reports: &[NodeReport]) {
+        for broker in all_evidence.view.image.brokers() {
             let measurements = reports.iter().filter_map(|report| report.measurement.as_ref());
             let results =
                 measurements.filter_map(|it| Some((it.measured_at.get(&broker.id.0)?, it)));
             let Some((time, measurement)) = results.max_by_key(|(time, _)| *time) else { continue };
-            let is_recent = cluster.now - time <= DISK_MEASUREMENT_AGE_MS_MAX;
+            let is_recent = all_evidence.now - time <= DISK_MEASUREMENT_AGE_MS_MAX;
             if broker.is_active()
                 && measurement.expired_certificates.get(&broker.id.0) == Some(&broker.epoch)
             {
@@ -166,15 +168,15 @@ impl BrokerFaults {
 
 /// The brokers of which one of these requests has arrived lately, and after they were fenced or registered.
 fn running_brokers<'a>(
-    cluster: &ClusterCondition<'_>,
+    all_evidence: &HealthEvidence<'_>,
     request_times: impl Iterator<Item = (&'a BrokerId, &'a Millis)>,
 ) -> BTreeSet<BrokerId> {
     let requests = request_times.filter(|(id, time)| {
         // The last requests of a broker that has shut down can follow its fencing.
-        let broker = cluster.view.image.broker(**id);
+        let broker = all_evidence.view.image.broker(**id);
         // A timestamp in the future is from a wrong clock, and does not show that the record has followed the request.
-        let since_request = **time..=cluster.now;
-        cluster.now - **time <= CONTACT_AGE_MS_MAX
+        let since_request = **time..=all_evidence.now;
+        all_evidence.now - **time <= CONTACT_AGE_MS_MAX
             && broker.is_none_or(|it| {
                 !it.in_controlled_shutdown && !since_request.contains(&it.stamp.time)
             })
@@ -185,17 +187,17 @@ fn running_brokers<'a>(
 /// Unfenced brokers without a recent heartbeat. A Fetch does not count, because a new process sends one while the registration
 /// of its predecessor is still unfenced. An observer sees no heartbeats, and has to rely on Fetch requests.
 fn unconfirmed_brokers(
-    cluster: &ClusterCondition<'_>,
+    all_evidence: &HealthEvidence<'_>,
     evidence: &BrokerEvidence,
 ) -> BTreeSet<BrokerId> {
-    let view = &cluster.view;
+    let view = &all_evidence.view;
     let age_ms_max = heartbeat_age_ms_max(view.settings);
-    let is_recent = |time: Millis| cluster.now - time <= age_ms_max;
+    let is_recent = |time: Millis| all_evidence.now - time <= age_ms_max;
     let confirmed_brokers: BTreeSet<BrokerId> = if evidence.receives_heartbeats {
         let heartbeats = evidence.heartbeat_times.iter();
         heartbeats.filter(|(_, time)| is_recent(**time)).map(|(id, _)| *id).collect()
     } else if is_observer(view) && view.quorum.active {
-        let rows = cluster.replicas.iter();
+        let rows = all_evidence.replicas.iter();
         rows.filter(|row| is_recent(row.last_fetch_ms)).map(|row| row.id).collect()
     } else {
         return BTreeSet::new();
@@ -210,14 +212,14 @@ fn brokers_with_sessions(image: &Image) -> impl Iterator<Item = BrokerId> {
 }
 
 /// Unfenced brokers that have not had the whole metadata log for a while.
-fn brokers_without_fetches(cluster: &ClusterCondition<'_>) -> Vec<BrokerId> {
-    let image = cluster.view.image;
-    if !cluster.view.quorum.active || cluster.leading_ms <= BROKER_FETCH_TIMEOUT_MS {
+fn brokers_without_fetches(all_evidence: &HealthEvidence<'_>) -> Vec<BrokerId> {
+    let image = all_evidence.view.image;
+    if !all_evidence.view.quorum.active || all_evidence.leading_ms <= BROKER_FETCH_TIMEOUT_MS {
         return Vec::new();
     }
     let is_caught_up = |id: BrokerId| {
-        let mut rows = cluster.replicas.iter().filter(|replica| replica.id == id);
-        rows.any(|replica| cluster.now - replica.last_caught_up_ms <= BROKER_FETCH_TIMEOUT_MS)
+        let mut rows = all_evidence.replicas.iter().filter(|replica| replica.id == id);
+        rows.any(|replica| all_evidence.now - replica.last_caught_up_ms <= BROKER_FETCH_TIMEOUT_MS)
     };
     brokers_with_sessions(image).filter(|id| !is_caught_up(*id)).collect()
 }

@@ -31,7 +31,7 @@ pub(super) struct BrokerProblems<'a> {
 
 impl<'a> BrokerProblems<'a> {
     pub(super) fn new(evidence: &'a HealthEvidence<'a>) -> Self {
-        let (view, faults) = (&evidence.cluster.view, BrokerFaults::find(evidence));
+        let (view, faults) = (&evidence.view, BrokerFaults::find(evidence));
         let loopback_brokers = find_loopback_brokers(view.image);
         Self {
             image: view.image,
@@ -54,8 +54,8 @@ impl<'a> BrokerProblems<'a> {
     }
 
     pub(super) fn diagnose(&self) -> Vec<Option<Diagnosis>> {
-        let HealthEvidence { cluster, partitions, brokers, .. } = self.evidence;
-        let unclean_elections = brokers.events.unclean_elections_problem(cluster.now);
+        let HealthEvidence { partitions, brokers, .. } = self.evidence;
+        let unclean_elections = brokers.events.unclean_elections_problem(self.evidence.now);
         vec![
             self.brokers_without_metadata(),
             ExpiredBrokerCertificates
@@ -98,7 +98,7 @@ impl<'a> BrokerProblems<'a> {
         let changed_brokers = || partitions.brokers_with_new_dirs.iter().copied();
 
         // The short status shows only one fact in full, and needs all of these.
-        let mut facts = waits.sentences(self.evidence.cluster.now);
+        let mut facts = waits.sentences(self.evidence.now);
         if self.has_commands && can_elect {
             let fact = "A log directory of {broker} has changed, so its replicas may be complete or empty.";
             facts.extend(sentence_about(fact, changed_brokers()));
@@ -143,7 +143,7 @@ impl<'a> BrokerProblems<'a> {
         let (mut broken_links, mut linked_brokers) = (Vec::new(), BTreeSet::new());
         let (mut misaddressed_leaders, mut stand_ins) = (BTreeSet::new(), BTreeSet::new());
         let mut moved_leaders = BTreeSet::new();
-        let is_stand_in = |id: &BrokerId| is_stand_in(&self.evidence.cluster.view, *id);
+        let is_stand_in = |id: &BrokerId| is_stand_in(&self.evidence.view, *id);
         for link @ (leader, follower) in &missing.links {
             if faults.expired_certificates.contains(leader)
                 || faults.isolated_leaders.get(leader).is_some_and(|it| it.contains(follower))
@@ -427,7 +427,7 @@ impl<'a> BrokerProblems<'a> {
         let Some(moved) = self.image.features().all_voters_moved_since() else { return false };
         let heartbeat_time = self.evidence.brokers.heartbeat_times.get(&broker.id);
         // After a failover, only its fencing shows whether it has outlived the move by more than a session.
-        let session_ms = self.evidence.cluster.view.settings.broker_session_timeout_ms;
+        let session_ms = self.evidence.view.settings.broker_session_timeout_ms;
         let has_run_since = heartbeat_time.is_some_and(|time| *time >= moved.time)
             || (broker.stamp.offset > moved.offset && broker.in_controlled_shutdown)
             || broker.stamp.time - moved.time > 2 * session_ms;
@@ -451,9 +451,7 @@ impl<'a> BrokerProblems<'a> {
                 SetBootstrapServers
             }
             // Without a leader, a broker that was started again cannot register.
-            Some(broker) if has_ended(broker) && self.evidence.cluster.view.quorum.active => {
-                StartBrokers
-            }
+            Some(broker) if has_ended(broker) && self.evidence.view.quorum.active => StartBrokers,
             _ => CheckBrokers,
         }
     }
@@ -468,7 +466,7 @@ impl<'a> BrokerProblems<'a> {
 
     /// Whether the remedies for a lost broker apply. Only the active controller would see that the broker runs.
     fn can_be_given_up(&self, id: BrokerId) -> bool {
-        self.has_commands && self.evidence.cluster.view.quorum.active && self.may_be_down(id)
+        self.has_commands && self.evidence.view.quorum.active && self.may_be_down(id)
     }
 
     /// Whether nothing even suggests that it runs.
@@ -483,7 +481,7 @@ impl<'a> BrokerProblems<'a> {
         self.image.replica_count(id) == 0
             && self.image.counts().partitions > 0
             && self.seems_down(id)
-            && !self.evidence.brokers.events.has_failed_lately(id, self.evidence.cluster.now)
+            && !self.evidence.brokers.events.has_failed_lately(id, self.evidence.now)
     }
 
     /// Moves the leaders away from the first of these brokers that has any, and that others can replace.

@@ -65,22 +65,9 @@ impl WatchedCluster {
     }
 
     fn problems(&self) -> Vec<HealthProblem> {
-        let condition = ClusterCondition {
-            view: self.cluster.decision_context(0).view,
-            replicas: &[],
-            diverged_brokers: &[],
-            refused_brokers: &[],
-            divergence: None,
-            nodes: &[],
-            now: self.cluster.now,
-            leading_ms: 0,
-        };
-        let brokers = self.evidence.clone();
-        released_views::list_problems(&HealthEvidence {
-            brokers,
-            ..HealthEvidence::of(&condition, None)
-        })
-        .problems
+        let view = self.cluster.decision_context(0).view;
+        let evidence = HealthEvidence::of(view, self.cluster.now, None);
+        tests::known_problems_of(&HealthEvidence { brokers: self.evidence.clone(), ..evidence })
     }
 
     fn names(&self) -> Vec<String> {

@@ -106,10 +106,10 @@ fn moved_controller_names_its_former_addresses_and_corrects_the_advice_of_its_le
             let contacts = silent.iter().map(|id| (BrokerId(*id), PeerContact::ClosedPort));
             it.quorum.contacts = BTreeMap::from_iter(contacts);
         });
-        let HealthAssessment { health, remedies, causes, .. } = &mut leader;
-        correct_advice_for_moved_controller(&own.remedies, &mut health.problems, remedies, causes);
+        let HealthAssessment { problems, remedies, causes, .. } = &mut leader;
+        correct_advice_for_moved_controller(&own.remedies, problems, remedies, causes);
         assert_eq!(actions(&leader), expected);
-        for text in [&*leader.health.problems[0].hint, &leader.causes["offline_controllers"]] {
+        for text in [&*leader.problems[0].hint, &leader.causes["offline_controllers"]] {
             assert_eq!(
                 text.contains("3001 runs, but keeps away"),
                 silent.contains(&3001),

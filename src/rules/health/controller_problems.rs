@@ -34,15 +34,15 @@ pub(super) struct ControllerProblems<'a> {
 
 impl<'a> ControllerProblems<'a> {
     pub(super) fn new(evidence: &'a HealthEvidence<'a>) -> Self {
-        let (cluster, quorum) = (evidence.cluster, evidence.cluster.view.quorum);
+        let quorum = evidence.view.quorum;
         let (mut silent_voters, mut lagging_voters) = (Vec::new(), Vec::new());
         let followers = quorum.voters.iter().filter(|it| Some(it.id) != quorum.leader);
         for voter in followers.filter(|_| quorum.active || quorum.leads()) {
-            let row = cluster.replicas.iter().find(|row| voter.is_replica(row));
-            if is_unresponsive(row, cluster.now) {
+            let row = evidence.replicas.iter().find(|row| voter.is_replica(row));
+            if is_unresponsive(row, evidence.now) {
                 silent_voters.push(voter.id);
             } else if row
-                .is_some_and(|it| cluster.now - it.last_caught_up_ms > VOTER_FETCH_TIMEOUT_MS)
+                .is_some_and(|it| evidence.now - it.last_caught_up_ms > VOTER_FETCH_TIMEOUT_MS)
             {
                 lagging_voters.push(voter.id);
             }
@@ -57,30 +57,30 @@ impl<'a> ControllerProblems<'a> {
     /// `None`: Apache's controllers send no reports, so an observer does not make this claim.
     pub(super) fn have_all_reported(&self) -> Option<bool> {
         let has_reported = |id| self.evidence.reports.iter().any(|it| it.id() == id);
-        (!is_observer(&self.evidence.cluster.view))
+        (!is_observer(&self.evidence.view))
             .then(|| self.quorum.voters.iter().all(|it| has_reported(it.id)))
     }
 
     /// Whether an unconfirmed voter should be confirmed in a moment.
     pub(super) fn is_evidence_due(&self) -> bool {
-        let leading_ms = self.evidence.cluster.leading_ms;
+        let leading_ms = self.evidence.leading_ms;
         !self.silent_voters.is_empty() && leading_ms < FIRST_RESPONSE_WAIT_MS_MAX
             || !self.lagging_voters.is_empty() && leading_ms < EVIDENCE_WAIT_MS_MAX
             || self.evidence.unreported_ms.values().any(|ms| *ms < EVIDENCE_WAIT_MS_MAX)
     }
 
     pub(super) fn diagnose(&self) -> Vec<Option<Diagnosis>> {
-        let cluster = self.evidence.cluster;
-        let is_migrated = cluster.view.image.features().handed_over_by().is_some();
+        let evidence = self.evidence;
+        let is_migrated = evidence.view.image.features().handed_over_by().is_some();
         let lacks_leader =
-            self.quorum.leader.is_none() && !is_migrated && !is_observer(&cluster.view);
+            self.quorum.leader.is_none() && !is_migrated && !is_observer(&evidence.view);
         let unreported = self.evidence.unreported_ms.iter();
         let (overdue, awaited): (BTreeMap<BrokerId, Millis>, _) =
             unreported.partition(|(_, ms)| **ms > REPORT_AGE_MS_MAX);
         let mut unconfirmed: BTreeSet<_> = awaited.into_keys().collect();
         let (mut silent, mut lagging) = (self.silent_voters.clone(), self.lagging_voters.clone());
         // A new leader has not heard from all.
-        if !self.quorum.active || cluster.leading_ms <= VOTER_FETCH_TIMEOUT_MS {
+        if !self.quorum.active || evidence.leading_ms <= VOTER_FETCH_TIMEOUT_MS {
             unconfirmed.extend(silent.drain(..).chain(lagging.drain(..)));
         }
         // A voter whose disk hangs acknowledges nothing, and has its own problem.
@@ -94,8 +94,8 @@ impl<'a> ControllerProblems<'a> {
         vec![
             NoLeader.when(lacks_leader).map(|it| self.explain_missing_leader(it)),
             self.evidence.is_leader_unreachable.then(|| unreachable_leader(self.quorum.leader)),
-            cluster.divergence.map(|text| {
-                let problem = match is_observer(&cluster.view) {
+            evidence.divergence.map(|text| {
+                let problem = match is_observer(&evidence.view) {
                     true => StaleObserver.of(1, []).advise(CheckControllers),
                     false => {
                         DivergedControllers.of(1, []).advise(CompareControllers).advise(KeepOneLog)
@@ -194,7 +194,7 @@ impl<'a> ControllerProblems<'a> {
 
     fn offline_controllers(&self, ids: &[BrokerId]) -> Option<Diagnosis> {
         let problem = self.explain_absence(OfflineControllers.of_nodes(ids.to_vec())?, ids);
-        let has_commands = !is_observer(&self.evidence.cluster.view);
+        let has_commands = !is_observer(&self.evidence.view);
         let lost = ids.iter().copied().filter(|id| has_commands && self.may_have_lost_data(*id));
         Some(
             problem
@@ -269,7 +269,7 @@ impl<'a> ControllerProblems<'a> {
     pub(super) fn missing_vote_note(&self) -> Option<HealthNote> {
         // The rows of `yakt observe` include brokers, but it never leads.
         let rows = self.quorum.replicas.iter().filter(|_| self.quorum.leads());
-        let running = rows.filter(|row| !is_unresponsive(Some(row), self.evidence.cluster.now));
+        let running = rows.filter(|row| !is_unresponsive(Some(row), self.evidence.now));
         let joining = &self.evidence.quorum.joining_members;
         let ids = running
             .map(|row| row.id)

@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
-
 use super::NodeReport;
 use super::broker_faults::BrokerEvidence;
 use super::partition_problems::PartitionProblems;
@@ -17,7 +15,20 @@ use crate::rules::policy::TopicPolicy;
 use crate::rules::{ReadContext, kafka_3_9};
 
 pub(crate) struct HealthEvidence<'a> {
-    pub(crate) cluster: &'a ClusterCondition<'a>,
+    /// The image, the leader and the voters.
+    pub(crate) view: ReadContext<'a>,
+    /// Voters and observers with their positions; only the leader has them.
+    pub(crate) replicas: &'a [ReplicaState],
+    /// Brokers whose metadata log has diverged.
+    pub(crate) diverged_brokers: &'a [DivergedBroker],
+    /// Brokers whose registration is refused, with the reason.
+    pub(crate) refused_brokers: &'a [(BrokerId, String)],
+    /// Which controllers have another metadata log, and what to do: a sentence without its full stop.
+    pub(crate) divergence: Option<&'a str>,
+    /// The time of the leader.
+    pub(crate) now: Millis,
+    /// For how long this node has known that it leads.
+    pub(crate) leading_ms: Millis,
     pub(crate) partitions: Arc<PartitionProblems>,
     pub(crate) brokers: BrokerEvidence,
     pub(crate) quorum: QuorumObservation,
@@ -37,14 +48,20 @@ pub(crate) struct HealthEvidence<'a> {
 impl<'a> HealthEvidence<'a> {
     /// The evidence without the observations of a running node. Without a recent `scan`, it looks at the partitions.
     pub(crate) fn of(
-        cluster: &'a ClusterCondition<'a>,
+        view: ReadContext<'a>,
+        now: Millis,
         scan: Option<Arc<PartitionProblems>>,
     ) -> Self {
         Self {
-            cluster,
-            partitions: scan.unwrap_or_else(|| {
-                PartitionProblems::from_context(&cluster.view, cluster.now, None).into()
-            }),
+            partitions: scan
+                .unwrap_or_else(|| PartitionProblems::from_context(&view, now, None).into()),
+            view,
+            replicas: &[],
+            diverged_brokers: &[],
+            refused_brokers: &[],
+            divergence: None,
+            now,
+            leading_ms: 0,
             brokers: BrokerEvidence::default(),
             quorum: QuorumObservation::default(),
             is_leader_unreachable: false,
@@ -56,41 +73,6 @@ impl<'a> HealthEvidence<'a> {
             policy: None,
         }
     }
-}
-
-/// The state of one node that only this node can see.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeCondition {
-    /// Its id.
-    pub node_id: i32,
-    /// Free bytes on the disk of its metadata log; `None`: unknown.
-    pub disk_free_bytes: Option<u64>,
-    /// Size of that disk; `None`: unknown.
-    pub disk_size_bytes: Option<u64>,
-    /// When the first of its certificates expires; 0: it has none.
-    pub certificate_ends_ms: Millis,
-    /// Whether it has seen a replaced Kafka controller lead.
-    pub old_controller_leads: bool,
-}
-
-/// The metadata, the quorum and the nodes of a cluster.
-pub struct ClusterCondition<'a> {
-    /// The image, the leader and the voters.
-    pub view: ReadContext<'a>,
-    /// Voters and observers with their positions; only the leader has them.
-    pub replicas: &'a [ReplicaState],
-    /// Brokers whose metadata log has diverged.
-    pub diverged_brokers: &'a [DivergedBroker],
-    /// Brokers whose registration is refused, with the reason.
-    pub refused_brokers: &'a [(BrokerId, String)],
-    /// Which controllers have another metadata log, and what to do: a sentence without its full stop.
-    pub divergence: Option<&'a str>,
-    /// The known nodes.
-    pub nodes: &'a [NodeCondition],
-    /// The time of the leader.
-    pub now: Millis,
-    /// For how long this node has known that it leads.
-    pub leading_ms: Millis,
 }
 
 /// Most partitions and configurations that an evaluation looks at.

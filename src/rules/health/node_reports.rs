@@ -9,7 +9,7 @@ use super::diagnosis::Diagnosis;
 use super::problem_kinds::ProblemKind::{self, *};
 use super::remedies::fill_template;
 use super::remedy_actions::RemedyAction::{self, *};
-use super::{HealthEvidence, NAMED_MAX, NodeCondition};
+use super::{HealthEvidence, NAMED_MAX};
 use crate::ids::{BrokerId, Millis, QuorumView};
 use crate::image::Image;
 use crate::observations::broker_measurement::BrokerMeasurement;
@@ -25,11 +25,19 @@ pub(super) const DISK_LOW_DIVISOR: u64 = 10;
 /// A certificate that expires within this time needs to be replaced.
 pub(super) const CERTIFICATE_WARNING_MS: Millis = 14 * 86_400_000;
 
-/// The report of one node. Older releases send and read only its condition.
+/// The report of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct NodeReport {
-    #[serde(flatten)]
-    pub(crate) condition: NodeCondition,
+    /// Its id.
+    pub(crate) node_id: i32,
+    /// Free bytes on the disk of its metadata log; `None`: unknown.
+    pub(crate) disk_free_bytes: Option<u64>,
+    /// Size of that disk; `None`: unknown.
+    pub(crate) disk_size_bytes: Option<u64>,
+    /// When the first of its certificates expires; 0: it has none.
+    pub(crate) certificate_ends_ms: Millis,
+    /// Whether it has seen a replaced Kafka controller lead.
+    pub(crate) old_controller_leads: bool,
     /// What it has found wrong with itself.
     #[serde(default)]
     pub(crate) findings: Vec<NodeFinding>,
@@ -66,14 +74,14 @@ pub(crate) struct NodeReport {
     /// What its last request for the sizes of brokers has shown. Releases up to 0.5.0 send none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) measurement: Option<BrokerMeasurement>,
-    /// Its release and commit. Releases before 0.3.0 send none.
+    /// Its release and commit.
     #[serde(default)]
-    pub(crate) version: Option<String>,
+    pub(crate) version: String,
 }
 
 impl NodeReport {
     pub(super) fn id(&self) -> BrokerId {
-        BrokerId(self.condition.node_id)
+        BrokerId(self.node_id)
     }
 
     /// The notes in these reports, as sentences.
@@ -96,7 +104,7 @@ pub(crate) fn unreported_voters(
 ) -> Vec<BrokerId> {
     let voters = quorum.replicas.iter().filter(|row| quorum.leads() && quorum.has_vote(row));
     let responding_voters = voters.filter(|row| !is_unresponsive(Some(row), now)).map(|row| row.id);
-    responding_voters.filter(|id| reports.iter().all(|it| it.condition.node_id != id.0)).collect()
+    responding_voters.filter(|id| reports.iter().all(|it| it.node_id != id.0)).collect()
 }
 
 impl FindingKind {
@@ -155,15 +163,15 @@ pub(super) fn diagnose(
     evidence: &HealthEvidence<'_>,
     has_all_brokers: bool,
 ) -> Vec<Option<Diagnosis>> {
-    let (nodes, now) = (evidence.cluster.nodes, evidence.cluster.now);
-    let nodes_with = |has_problem: &dyn Fn(&NodeCondition) -> bool| -> Vec<BrokerId> {
+    let (nodes, now) = (evidence.reports, evidence.now);
+    let nodes_with = |has_problem: &dyn Fn(&NodeReport) -> bool| -> Vec<BrokerId> {
         nodes.iter().filter(|it| has_problem(it)).map(|it| BrokerId(it.node_id)).collect()
     };
-    let expires_soon = |it: &NodeCondition| {
+    let expires_soon = |it: &NodeReport| {
         it.certificate_ends_ms > 0 && it.certificate_ends_ms - now < CERTIFICATE_WARNING_MS
     };
     // After a recovery by mistake, the brokers follow the other quorum, and this one must be stopped.
-    let may_be_mistaken = evidence.cluster.divergence.is_some() && !has_all_brokers;
+    let may_be_mistaken = evidence.divergence.is_some() && !has_all_brokers;
     let mut problems = vec![
         OldControllersActive.when(nodes.iter().any(|it| it.old_controller_leads)).map(|it| {
             if may_be_mistaken {
@@ -178,7 +186,7 @@ pub(super) fn diagnose(
     let findings = evidence.reports.iter().flat_map(|report| &report.findings);
     let mut names: BTreeSet<_> = findings.map(|finding| &*finding.problem).collect();
     names.remove(FindingKind::Note.problem_name());
-    let image = evidence.cluster.view.image;
+    let image = evidence.view.image;
     problems.extend(names.into_iter().map(|name| diagnose_finding(evidence.reports, name, image)));
     problems
 }
@@ -211,7 +219,7 @@ fn diagnose_finding(reports: &[NodeReport], name: &str, image: &Image) -> Option
     };
     let observations = reports.take(NAMED_MAX).filter_map(|report| {
         let finding = report.findings.iter().find(|finding| finding.problem == name)?;
-        Some(format!("Controller {}: {}.", report.condition.node_id, finding.observation))
+        Some(format!("Controller {}: {}.", report.node_id, finding.observation))
     });
     Some(
         problem
@@ -225,7 +233,7 @@ pub fn low_disk_bytes(size: Option<u64>) -> u64 {
     size.map_or(DISK_LOW_BYTES, |size| DISK_LOW_BYTES.min(size / DISK_LOW_DIVISOR))
 }
 
-fn is_short_of_disk_space(node: &NodeCondition) -> bool {
+fn is_short_of_disk_space(node: &NodeReport) -> bool {
     node.disk_free_bytes.is_some_and(|free_bytes| free_bytes < low_disk_bytes(node.disk_size_bytes))
 }
 
@@ -239,9 +247,8 @@ mod tests {
             observation: (*observation).to_owned(),
             command: None,
         };
-        let condition = NodeCondition { node_id, ..NodeCondition::default() };
         let findings = findings.iter().map(finding).collect();
-        NodeReport { condition, findings, ..NodeReport::default() }
+        NodeReport { node_id, findings, ..NodeReport::default() }
     }
 
     #[test]

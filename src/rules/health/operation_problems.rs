@@ -4,18 +4,17 @@ use std::collections::BTreeSet;
 
 use super::diagnosis::Diagnosis;
 use super::evidence::HealthEvidence;
-use super::is_observer;
 use super::problem_kinds::ProblemKind::*;
 use super::remedy_actions::RemedyAction::*;
 use crate::rules::maintenance::demotions::Demotions;
 use crate::rules::moves::report::{MoveState, MovesReport};
 use crate::rules::moves::summary::OperationKind;
-use crate::rules::policy::{TopicPolicy, outdated_voters};
+use crate::rules::policy::TopicPolicy;
 use crate::rules::{ReadContext, kafka_3_9};
 use crate::text_phrases::count_text;
 
 pub(super) fn diagnose(evidence: &HealthEvidence<'_>) -> Vec<Option<Diagnosis>> {
-    let view = &evidence.cluster.view;
+    let view = &evidence.view;
     let mut problems = vec![
         DemotedBrokers
             .with_actions_at(&Demotions::of(view.image).demoted_brokers(), &[EndDemotion]),
@@ -25,14 +24,11 @@ pub(super) fn diagnose(evidence: &HealthEvidence<'_>) -> Vec<Option<Diagnosis>> 
         let topics = kafka_3_9::topics_blocking_upgrade(view.image);
         problems.push(TopicsBlockUpgrade.of_names(topics).map(|it| it.advise(RaiseSegmentBytes)));
     }
-    problems.extend(evidence.policy.into_iter().flat_map(|policy| policy_problems(view, policy)));
+    problems.push(evidence.policy.and_then(|policy| unreadable_rules(view, policy)));
     problems
 }
 
-pub(super) fn blocked_moves(
-    report: &MovesReport,
-    operations: &[OperationKind],
-) -> Option<Diagnosis> {
+fn blocked_moves(report: &MovesReport, operations: &[OperationKind]) -> Option<Diagnosis> {
     let problem = BlockedMoves.of_names(operations.iter().map(|it| it.generic_name()))?;
     (report.state == MoveState::Blocked).then(|| problem.advise(ShowMoves))
 }
@@ -55,17 +51,10 @@ pub(super) fn moves_line(report: &MovesReport, operations: &[OperationKind]) -> 
     }
 }
 
-pub(super) fn policy_problems(
-    view: &ReadContext<'_>,
-    policy: &TopicPolicy,
-) -> [Option<Diagnosis>; 2] {
+fn unreadable_rules(view: &ReadContext<'_>, policy: &TopicPolicy) -> Option<Diagnosis> {
     if view.image.features().handed_over_by().is_some() {
-        return [None, None];
+        return None;
     }
     let rules = policy.unreadable.iter().map(|(key, _)| key.split('.').next().unwrap_or_default());
-    let voters = outdated_voters(view).filter(|_| !is_observer(view)).unwrap_or_default();
-    [
-        PolicyNotSupported.with_actions_at(&voters, &[UpgradeControllers]),
-        UnreadablePolicy.of_names(BTreeSet::from_iter(rules)).map(|it| it.advise(CorrectPolicy)),
-    ]
+    UnreadablePolicy.of_names(BTreeSet::from_iter(rules)).map(|it| it.advise(CorrectPolicy))
 }

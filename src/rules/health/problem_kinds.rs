@@ -173,9 +173,6 @@ problem_kinds! {
     BlockedMoves, "blocked_moves", Warning, "operation", OperationsWork, Independent,
         "Partition moves are blocked",
         "An operator has to act.";
-    PolicyNotSupported, "policy_not_supported", Warning, "controller", OperationsWork, Independent,
-        "{n} too old for topic policies: they are not enforced while such a controller leads",
-        "While it leads, protected topics can be deleted.";
     UnreadablePolicy, "unreadable_policy", Warning, "rule", OperationsWork, Independent,
         "{n} not enforced in full: the stored entries are invalid", "";
     TopicsBlockUpgrade, "topics_block_upgrade", Warning, "topic", OperationsWork, Independent,

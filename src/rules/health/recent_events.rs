@@ -13,7 +13,7 @@ use crate::ids::{BrokerId, Millis, Offset, Stamp};
 use crate::image::Image;
 use crate::image::partition::NO_LEADER_CHANGE;
 use crate::records::batch::Batch;
-use crate::records::current::{MetadataRecord, PartitionChangeRecord};
+use crate::records::{PartitionChangeRecord, Record};
 use crate::time_and_random::time_left_text;
 
 /// Failures of brokers and unclean elections count for this time.
@@ -63,9 +63,9 @@ impl RecentEvents {
             let stamp = Stamp { offset: raw_record.offset, time: batch.time() };
             // A value begins with the version of its frame and the type of its record.
             if raw_record.value.get(1).is_some_and(|kind| RECORD_TYPES.contains(kind))
-                && let Ok(record) = MetadataRecord::decode(raw_record.value)
+                && let Ok(record) = Record::decode(raw_record.value)
                 // No leader drops a follower in a fencing.
-                && !matches!(&record, MetadataRecord::PartitionChange(change)
+                && !matches!(&record, Record::PartitionChange(change)
                     if !is_unclean_election(change) && is_fencing(stamp.offset))
             {
                 self.note_record(&record, stamp, images, &is_requested);
@@ -75,16 +75,14 @@ impl RecentEvents {
 
     fn note_record(
         &mut self,
-        record: &MetadataRecord,
+        record: &Record,
         stamp: Stamp,
         images @ [image_before, _]: [&Image; 2],
         is_requested: impl Fn(Offset) -> bool,
     ) {
         match record {
-            MetadataRecord::PartitionChange(change) => {
-                self.note_partition_change(change, stamp, images)
-            }
-            MetadataRecord::BrokerRegistrationChange(change) if change.fenced == 1 => {
+            Record::PartitionChange(change) => self.note_partition_change(change, stamp, images),
+            Record::BrokerRegistrationChange(change) if change.fenced == 1 => {
                 let broker = image_before.broker(change.broker_id);
                 let is_stopping = self.stopping_brokers.remove(&change.broker_id)
                     || broker.is_some_and(|broker| broker.in_controlled_shutdown);
@@ -98,12 +96,10 @@ impl RecentEvents {
                 }
                 times.push_back(stamp.time);
             }
-            MetadataRecord::BrokerRegistrationChange(change)
-                if change.in_controlled_shutdown == 1 =>
-            {
+            Record::BrokerRegistrationChange(change) if change.in_controlled_shutdown == 1 => {
                 self.stopping_brokers.insert(change.broker_id);
             }
-            MetadataRecord::BrokerRegistrationChange(change) if change.fenced == -1 => {
+            Record::BrokerRegistrationChange(change) if change.fenced == -1 => {
                 self.stopping_brokers.remove(&change.broker_id);
             }
             _ => {}

@@ -110,12 +110,11 @@ fn kafka_caller(view: &ReadContext<'_>, client: &ClientIdentity) -> Caller {
 }
 
 pub(super) fn diagnose(evidence: &HealthEvidence<'_>) -> Vec<Option<Diagnosis>> {
-    let cluster = evidence.cluster;
-    let diverged = || cluster.diverged_brokers.iter().map(|it| it.broker);
+    let diverged = || evidence.diverged_brokers.iter().map(|it| it.broker);
     let topics = evidence
         .refused_topics
         .iter()
-        .filter(|it| cluster.view.image.topic_by_name(it.0).is_none());
+        .filter(|it| evidence.view.image.topic_by_name(it.0).is_none());
     let explanations = topics.clone().map(|(_, text)| AllowInternalTopic.with_detail([], text));
     vec![
         DivergedBrokers.of_nodes(diverged()).map(|it| {
@@ -132,8 +131,8 @@ pub(super) fn diagnose(evidence: &HealthEvidence<'_>) -> Vec<Option<Diagnosis>> 
 pub(super) fn refused_broker_ids(evidence: &HealthEvidence<'_>) -> BTreeSet<BrokerId> {
     let reported =
         evidence.reports.iter().flat_map(|it| it.foreign_brokers.iter().chain(&it.denied_brokers));
-    let refused = evidence.cluster.refused_brokers.iter().map(|it| it.0);
-    let diverged = evidence.cluster.diverged_brokers.iter().map(|it| it.broker);
+    let refused = evidence.refused_brokers.iter().map(|it| it.0);
+    let diverged = evidence.diverged_brokers.iter().map(|it| it.broker);
     reported.map(|it| BrokerId(it.0)).chain(refused).chain(diverged).collect()
 }
 
@@ -154,10 +153,10 @@ fn refusal_cause<'a>(evidence: &HealthEvidence<'a>, id: BrokerId) -> Option<Refu
         {
             RefusalCause::Lockout { text, command: entry(&report.lockout_commands) }
         } else if let Some(cluster_id) = reports.find_map(|it| entry(&it.foreign_brokers)) {
-            let is_id_taken = evidence.cluster.view.image.broker(id).is_some_and(|it| !it.fenced);
+            let is_id_taken = evidence.view.image.broker(id).is_some_and(|it| !it.fenced);
             RefusalCause::OtherCluster { cluster_id, is_id_taken }
         } else {
-            let (_, reason) = evidence.cluster.refused_brokers.iter().find(|it| it.0 == id)?;
+            let (_, reason) = evidence.refused_brokers.iter().find(|it| it.0 == id)?;
             RefusalCause::Registration { reason }
         },
     )
@@ -170,7 +169,7 @@ fn refused_brokers(evidence: &HealthEvidence<'_>, ids: &BTreeSet<BrokerId>) -> O
     for id in ids {
         brokers_by_cause.entry(refusal_cause(evidence, *id)?).or_default().push(*id);
     }
-    let own_id = &evidence.cluster.view.settings.cluster_id;
+    let own_id = &evidence.view.settings.cluster_id;
     for (cause, ids) in brokers_by_cause.into_iter().take(NAMED_MAX) {
         problem = match cause {
             RefusalCause::Lockout { text, command } => {

@@ -124,7 +124,6 @@ remedy_actions! {
         "Replace the certificate, or its CA if the log or {command} names that. A running controller loads the new file automatically.",
         command: "yakt doctor FILE";
     CorrectSetting, "correct_setting", Harmless, "{detail}";
-    UpgradeControllers, "upgrade_controllers", Harmless, "Upgrade {controller}.";
     FinishMigration, "finish_migration", Harmless, "Give brokers the addresses of the new controllers, then stop these nodes.";
 
     StartBrokers, "start_brokers", Harmless,

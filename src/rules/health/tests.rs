@@ -36,7 +36,7 @@ struct KnownState {
     diverged_brokers: Vec<DivergedBroker>,
     refused_brokers: Vec<(BrokerId, String)>,
     divergence_reason: Option<&'static str>,
-    nodes: Vec<NodeCondition>,
+    nodes: Vec<NodeReport>,
     leadership_duration_ms: Millis,
 }
 
@@ -57,20 +57,26 @@ fn problems_after_edit(
         refused_brokers: Vec::new(),
         leadership_duration_ms: 0,
         divergence_reason: None,
-        nodes: vec![NodeCondition { node_id: 3000, ..NodeCondition::default() }],
+        nodes: vec![NodeReport { node_id: 3000, ..NodeReport::default() }],
     };
     edit(&mut state);
-    evaluate(&ClusterCondition {
-        view: cluster.decision_context(0).view,
+    known_problems_of(&HealthEvidence {
         replicas: &state.replicas,
         diverged_brokers: &state.diverged_brokers,
         refused_brokers: &state.refused_brokers,
         leading_ms: state.leadership_duration_ms,
         divergence: state.divergence_reason,
-        nodes: &state.nodes,
-        now,
+        reports: &state.nodes,
+        ..HealthEvidence::of(cluster.decision_context(0).view, now, None)
     })
-    .problems
+}
+
+/// The problems, without those that only say that evidence is missing.
+pub(super) fn known_problems_of(evidence: &HealthEvidence<'_>) -> Vec<HealthProblem> {
+    let unknown = [ProblemKind::UnconfirmedControllers, ProblemKind::UnconfirmedBrokers];
+    let mut problems = assess(evidence).problems;
+    problems.retain(|problem| unknown.iter().all(|kind| problem.name != kind.name()));
+    problems
 }
 
 pub(super) fn replica_state(
@@ -143,10 +149,12 @@ fn failed_log_dir_is_named_by_id_or_path() {
         "Broker 2: directory.id {}. The broker's log",
         crate::ids::base64(id)
     )));
-    let failed_dirs = [(BrokerId(2), [id].into())].into();
-    let mut health = ClusterHealth { problems, failed_dirs, ..ClusterHealth::default() };
-    health.add_log_dir_paths(&[(BrokerId(2), vec!["/data/1".to_owned()])].into());
-    assert!(health.problems[0].hint.starts_with("Broker 2: /data/1. The broker's log"));
+    let health = known_problems_of(&HealthEvidence {
+        failed_dir_paths: [(BrokerId(2), vec!["/data/1".to_owned()])].into(),
+        ..HealthEvidence::of(cluster.decision_context(0).view, cluster.now, None)
+    });
+    let hint = "Broker 2: /data/1. The broker's log";
+    assert!(health.iter().any(|problem| problem.hint.starts_with(hint)), "{health:?}");
     // A broker that starts with new disks has not assigned its replicas to them yet.
     assert!(
         problems_after_edit(&cluster.with_fenced_brokers(&[2]), |_| {})
@@ -158,10 +166,13 @@ fn failed_log_dir_is_named_by_id_or_path() {
 #[test]
 fn only_blocked_reassignments_are_reported_as_health_problem() {
     let health_for_state = |state| {
-        let mut health = ClusterHealth::default();
+        let (cluster, operations) = (healthy_cluster(), [OperationKind::Decommission]);
         let report = MovesReport { state, partitions_left: 2, ..MovesReport::default() };
-        health.add_move_problems(&report, &[OperationKind::Decommission]);
-        (health.moves.unwrap(), format_problems(&health.problems))
+        let evidence = HealthEvidence {
+            moves: Some((&report, &operations)),
+            ..HealthEvidence::of(cluster.decision_context(0).view, cluster.now, None)
+        };
+        (assess(&evidence).moves.unwrap(), format_problems(&known_problems_of(&evidence)))
     };
     assert_eq!(
         health_for_state(MoveState::Moving),
@@ -176,7 +187,7 @@ fn topic_names_require_describe_permission() {
         .with_partition_state("a-b", 0, &[1], 1, &[])
         .with_partition_state("c", 0, &[3], -1, &[]);
     let problems = problems_after_edit(&cluster, |_| {});
-    let mut health = ClusterHealth { problems, ..ClusterHealth::default() };
+    let mut health = HealthAssessment { problems, ..HealthAssessment::default() };
     health.hide_topics(&cluster.decision_context(0).view);
     assert_eq!(format_problems(&health.problems)[0], "offline_partitions 1: c-0");
     cluster.settings.authorizer_is_set = true;
@@ -277,19 +288,21 @@ fn offline_and_lagging_controllers_are_reported() {
 fn node_local_problems_are_reported() {
     let cluster = healthy_cluster();
     let nodes = [
-        NodeCondition {
+        NodeReport {
             node_id: 3000,
             disk_free_bytes: Some(DISK_LOW_BYTES),
             disk_size_bytes: None,
             certificate_ends_ms: cluster.now + CERTIFICATE_WARNING_MS,
             old_controller_leads: false,
+            ..NodeReport::default()
         },
-        NodeCondition {
+        NodeReport {
             node_id: 3001,
             disk_free_bytes: Some(DISK_LOW_BYTES - 1),
             disk_size_bytes: Some(DISK_LOW_BYTES * DISK_LOW_DIVISOR),
             certificate_ends_ms: cluster.now + CERTIFICATE_WARNING_MS - 1,
             old_controller_leads: true,
+            ..NodeReport::default()
         },
     ];
     assert_eq!(problems_after_edit(&cluster, |state| state.nodes = nodes[..1].to_vec()), []);
@@ -313,7 +326,7 @@ fn upgrade_blocking_topic_names_require_describe() {
         "14",
     );
     let mut health =
-        ClusterHealth { problems: problems_after_edit(&cluster, |_| {}), ..Default::default() };
+        HealthAssessment { problems: problems_after_edit(&cluster, |_| {}), ..Default::default() };
     assert_eq!(format_problems(&health.problems), ["topics_block_upgrade 1: t"]);
     cluster.settings.authorizer_is_set = true;
     health.hide_topics(&cluster.decision_context(0).view);

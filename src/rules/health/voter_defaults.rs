@@ -40,7 +40,7 @@ pub(crate) fn protective_defaults(settings: &Settings) -> BTreeMap<String, Strin
         ),
         ("authorizer.class.name", optional(settings.authorizer_is_set.then_some("an authorizer"))),
         ("allow.everyone.if.no.acl.found", settings.allow_everyone_if_no_acl_found.to_string()),
-        (LOG_COMPARISON_KEY, settings.added().compares_logs.to_string()),
+        (LOG_COMPARISON_KEY, settings.compares_logs.to_string()),
     ];
     entries.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::demotions::{DEMOTION_FEATURE, DemotionState, Demotions};
+use super::demotions::{DemotionState, Demotions};
 use super::leader_transfer::{dropped_follower, is_displaced_preferred_leader, next_leader};
 use super::stop_check::{StopReport, elr_warning};
 use crate::ids::{ApiKey, BrokerId};
@@ -13,7 +13,6 @@ use crate::image::PartitionCursor;
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::catch_up_wait::{CATCH_UP_WAIT_MS_MAX, is_replica_awaited};
-use crate::rules::policy::voters_without_feature;
 use crate::text_phrases::nodes_text;
 
 /// Most partitions that are named for one broker.
@@ -55,14 +54,6 @@ impl DemotionReport {
     pub fn of(view: &ReadContext<'_>, brokers: &BTreeSet<BrokerId>) -> Self {
         let demotions = Demotions::of(view.image);
         let demoted_brokers = demotions.demoted_brokers();
-        let outdated_voters =
-            voters_without_feature(view, DEMOTION_FEATURE).filter(|ids| !ids.is_empty());
-        let warning = outdated_voters.map(|ids| {
-            format!(
-                "Demotions are not enforced while a controller of an older release leads: upgrade {}",
-                nodes_text("controller", &ids)
-            )
-        });
         let row = |id: &BrokerId| BrokerDemotion::new(view, *id, demotions, &demoted_brokers);
         let (rows, elr_counts): (Vec<_>, Vec<usize>) = brokers.iter().map(row).unzip();
         let elr_count: usize = elr_counts.into_iter().sum();
@@ -71,11 +62,7 @@ impl DemotionReport {
             brokers: rows,
             demoted: demoted_brokers.iter().map(|id| id.0).collect(),
             stop_check: None,
-            warnings: warning
-                .into_iter()
-                .chain(elr_warning(elr_count))
-                .chain(catch_up_warning)
-                .collect(),
+            warnings: elr_warning(elr_count).into_iter().chain(catch_up_warning).collect(),
         }
     }
 

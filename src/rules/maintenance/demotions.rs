@@ -16,8 +16,6 @@ use crate::rules::stored_features::{StoredFeature, StoredState};
 
 /// The beginning of the keys.
 pub const DEMOTION_PREFIX: &str = "yakt.demoted.";
-/// Controllers that know demotions list this feature in their registration. It is never finalized.
-pub const DEMOTION_FEATURE: &str = "yakt.demotion.version";
 /// The warning for a migration to Apache's controllers that cannot write records.
 pub const EXPORT_WARNING: &str = "this cluster has demoted brokers. Kafka's controllers ignore that, but keep it in the \
     metadata: the brokers are demoted again after a migration to YAKt";

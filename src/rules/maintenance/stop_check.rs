@@ -137,12 +137,8 @@ impl StopReport {
 }
 
 impl StopCheck<'_> {
-    /// Works like `report`, with the causes for which the unresponsive brokers count as stopped.
-    pub(crate) fn report_with_causes(
-        &self,
-        view: &ReadContext<'_>,
-        doubts: &BrokerDoubts,
-    ) -> StopReport {
+    /// The result. It reads all partitions of the brokers. The argument has the causes for which the unresponsive brokers count as stopped.
+    pub(crate) fn report(&self, view: &ReadContext<'_>, doubts: &BrokerDoubts) -> StopReport {
         let nodes = self.nodes.iter().copied();
         let brokers: Vec<_> = nodes.clone().filter(|id| is_broker(view.image, *id)).collect();
         let StopImpact {

@@ -45,7 +45,13 @@ fn three_broker_cluster() -> TestCluster {
 }
 
 fn maintenance_request(nodes: &[i32], action: MaintenanceAction) -> MaintenanceRequest {
-    MaintenanceRequest { nodes: nodes.to_vec(), action, is_dry_run: false, is_command: true }
+    MaintenanceRequest {
+        nodes: nodes.to_vec(),
+        action,
+        is_dry_run: false,
+        is_command: true,
+        is_strict: false,
+    }
 }
 
 fn send_request(
@@ -98,15 +104,11 @@ fn run_plan(
     cluster.take_records()
 }
 
-fn stop_report(cluster: &mut TestCluster, nodes: &[i32]) -> StopReport {
-    let Ok(YaktResponse::Liveness(liveness)) =
-        send_request(cluster, nodes, MaintenanceAction::CanStop)
-    else {
-        panic!("the request is refused")
-    };
-    maintenance_request(nodes, MaintenanceAction::CanStop)
-        .check_stop(&cluster.decision_context(0), &liveness)
-        .unwrap()
+fn stop_report(cluster: &TestCluster, nodes: &[i32]) -> StopReport {
+    let (ctx, request) =
+        (cluster.decision_context(0), maintenance_request(nodes, MaintenanceAction::CanStop));
+    request.check_nodes(&ctx).unwrap();
+    request.stop_report(&ctx, &doubts_for_stop(&ctx, RequestMark::NONE), ctx.now).unwrap()
 }
 
 /// The reasons for a refusal of `--if-can-stop`.
@@ -165,10 +167,10 @@ fn new_controller_resumes_transfer_after_heartbeats() {
     let mut cluster = demote_brokers(three_broker_cluster(), &[1]);
     cluster.soft_state = LeaderSoftState::begin(&cluster.image, cluster.ticks);
     assert_eq!(run_leader_transfer(&mut cluster), NONE);
-    assert!(!stop_report(&mut cluster, &[1]).can_stop);
+    assert!(!stop_report(&cluster, &[1]).can_stop);
     (2..=3).for_each(|id| cluster.receive_heartbeat(id));
     assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=2", "a-2 leader=3"]);
-    assert!(stop_report(&mut cluster, &[1]).can_stop);
+    assert!(stop_report(&cluster, &[1]).can_stop);
 }
 
 /// After a recovery from a backup, the stored ISR may name replicas that lack records.
@@ -347,21 +349,21 @@ fn unregistration_removes_demotion() {
 
 #[test]
 fn out_of_sync_replica_blocks_broker_stop() {
-    let mut cluster = three_broker_cluster();
-    assert!(stop_report(&mut cluster, &[1]).can_stop);
-    let both_report = stop_report(&mut cluster, &[1, 2]);
+    let cluster = three_broker_cluster();
+    assert!(stop_report(&cluster, &[1]).can_stop);
+    let both_report = stop_report(&cluster, &[1, 2]);
     assert_eq!(both_report.reasons, ["3 partitions would be below min.insync.replicas"]);
-    assert_eq!(stop_report(&mut cluster, &[1, 2, 3]).reasons, ["3 partitions would be offline"]);
-    let mut cluster = cluster.with_partition_state("a", 1, &[2, 1], 2, &[]);
-    assert_eq!([1, 2, 3].map(|id| stop_report(&mut cluster, &[id]).can_stop), [false, false, true]);
-    let report = stop_report(&mut cluster, &[1]);
+    assert_eq!(stop_report(&cluster, &[1, 2, 3]).reasons, ["3 partitions would be offline"]);
+    let cluster = cluster.with_partition_state("a", 1, &[2, 1], 2, &[]);
+    assert_eq!([1, 2, 3].map(|id| stop_report(&cluster, &[id]).can_stop), [false, false, true]);
+    let report = stop_report(&cluster, &[1]);
     let [partition] = &report.partitions[..] else { panic!("{report:?}") };
     assert_eq!(
         (partition.partition, &partition.isr_after[..], partition.min_isr),
         (1, &[2][..], 2)
     );
-    let mut cluster = cluster.with_config(ConfigResource::topic("a"), MIN_INSYNC_REPLICAS, "1");
-    assert!(stop_report(&mut cluster, &[1]).can_stop);
+    let cluster = cluster.with_config(ConfigResource::topic("a"), MIN_INSYNC_REPLICAS, "1");
+    assert!(stop_report(&cluster, &[1]).can_stop);
 }
 
 #[test]
@@ -369,24 +371,23 @@ fn unresponsive_broker_counts_as_stopped() {
     let mut cluster = three_broker_cluster();
     cluster.advance_clocks(4_501);
     (1..=2).for_each(|id| cluster.receive_heartbeat(id));
-    let reasons = stop_report(&mut cluster, &[1]).reasons;
+    let reasons = stop_report(&cluster, &[1]).reasons;
     assert_eq!(reasons[1], "Counted as stopped (no recent heartbeat): broker 3");
-    assert!(stop_report(&mut cluster, &[3]).can_stop);
+    assert!(stop_report(&cluster, &[3]).can_stop);
 }
 
 #[test]
 fn stop_check_only_warns_about_partitions_with_too_few_replicas() {
-    let mut cluster =
-        three_broker_cluster().with_topic("one", &[&[1]]).with_topic("two", &[&[1, 2]]);
-    let report = stop_report(&mut cluster, &[1]);
+    let cluster = three_broker_cluster().with_topic("one", &[&[1]]).with_topic("two", &[&[1, 2]]);
+    let report = stop_report(&cluster, &[1]);
     let warnings = [
         "1 partition would be offline: only one replica",
         "1 partition would be below min.insync.replicas: no more replicas than the minimum",
     ];
     assert_eq!((report.can_stop, report.unavoidable_count), (true, 2));
     assert_eq!(report.warnings, warnings);
-    let mut cluster = cluster.with_partition_state("two", 0, &[1], 1, &[]);
-    assert_eq!(stop_report(&mut cluster, &[1]).reasons, ["1 partition would be offline"]);
+    let cluster = cluster.with_partition_state("two", 0, &[1], 1, &[]);
+    assert_eq!(stop_report(&cluster, &[1]).reasons, ["1 partition would be offline"]);
 }
 
 #[test]
@@ -395,7 +396,7 @@ fn stop_check_deduplicates_and_caps_affected_partitions() {
     for other_count in [0, 8 * count] {
         let cluster = TestCluster::new().with_brokers(3).with_topic("a", &vec![&[2, 1][..]; count]);
         let report =
-            stop_report(&mut cluster.with_topic("b", &vec![&[3][..]; other_count]), &[1, 2, 2]);
+            stop_report(&cluster.with_topic("b", &vec![&[3][..]; other_count]), &[1, 2, 2]);
         assert_eq!((report.blocking_count, report.partitions.len()), (count, AFFECTED_LISTED_MAX));
     }
 }
@@ -404,7 +405,7 @@ fn stop_check_deduplicates_and_caps_affected_partitions() {
 fn unauthorized_topics_are_counted_but_not_named() {
     let mut cluster = demote_brokers(three_broker_cluster().with_topic("one", &[&[1]]), &[1]);
     cluster.settings.authorizer_is_set = true;
-    let report = stop_report(&mut cluster, &[1, 2]);
+    let report = stop_report(&cluster, &[1, 2]);
     assert_eq!((report.blocking_count, report.partitions.len()), (3, 0));
     let report = maintenance_request(&[1], MaintenanceAction::Show)
         .preview(&cluster.decision_context(0))
@@ -433,7 +434,7 @@ fn conditional_demotion_is_exclusive_and_idempotent() {
 #[test]
 fn controller_stop_requires_caught_up_majority() {
     let mut cluster = three_broker_cluster();
-    let report = stop_report(&mut cluster, &[NODE.0]);
+    let report = stop_report(&cluster, &[NODE.0]);
     assert!(report.can_stop && report.warnings[0].contains("0 of 1 voters"), "{report:?}");
     let voter = |id| Voter { id: BrokerId(id), directory_id: Uuid::nil(), endpoints: Vec::new() };
     let row = |id, caught_up_ms| ReplicaState {
@@ -447,13 +448,13 @@ fn controller_stop_requires_caught_up_majority() {
     let leader_behind = vec![row(3000, now - 1), row(3001, now), row(3002, now)];
     cluster.quorum.voters = [3000, 3001, 3002].map(voter).to_vec().into();
     cluster.quorum.replicas = vec![row(3001, cluster.now), row(3002, cluster.now - 1)].into();
-    let results = [3000, 3001, 3002, 1].map(|id| stop_report(&mut cluster, &[id]).can_stop);
+    let results = [3000, 3001, 3002, 1].map(|id| stop_report(&cluster, &[id]).can_stop);
     assert_eq!(results, [false, false, true, true]);
-    assert!(stop_report(&mut cluster, &[3001]).reasons[1].ends_with("controller 3002"));
-    assert!(!stop_report(&mut cluster, &[3001, 3002]).can_stop);
+    assert!(stop_report(&cluster, &[3001]).reasons[1].ends_with("controller 3002"));
+    assert!(!stop_report(&cluster, &[3001, 3002]).can_stop);
     let rows = std::mem::take(&mut cluster.quorum.replicas);
     cluster.quorum.replicas = leader_behind.into();
-    let results = [3000, 3001].map(|id| stop_report(&mut cluster, &[id]).can_stop);
+    let results = [3000, 3001].map(|id| stop_report(&cluster, &[id]).can_stop);
     assert_eq!(results, [true, false], "the leader has not synced its log");
     cluster.quorum.replicas = rows;
 
@@ -516,8 +517,8 @@ fn doubt(cluster: &TestCluster, id: i32, request: RequestMark) -> Option<BrokerD
 fn strict_report(cluster: &TestCluster, nodes: &[i32]) -> StopReport {
     let ctx = cluster.decision_context(0);
     let doubts = doubts_for_stop(&ctx, RequestMark::NONE);
-    maintenance_request(nodes, MaintenanceAction::CanStop)
-        .stop_report(&ctx, &doubts, ctx.now, true)
+    MaintenanceRequest { is_strict: true, ..maintenance_request(nodes, MaintenanceAction::CanStop) }
+        .stop_report(&ctx, &doubts, ctx.now)
         .unwrap()
 }
 
@@ -594,7 +595,7 @@ fn host_that_failed_just_before_the_request_gets_no_yes_and_no_leader() {
     cluster.advance_clocks(1_000);
     let arrival = RequestMark::now(&cluster.decision_context(0));
     let request = maintenance_request(&[1], MaintenanceAction::DemoteIfCanStop(Uuid::nil()));
-    let decision = request.change_demotions(&cluster.decision_context(0), arrival, false).unwrap();
+    let decision = request.change_demotions(&cluster.decision_context(0), arrival).unwrap();
     assert!(decision.records.is_empty());
     assert_eq!(decision.response.unwrap().reasons[0], "1 partition would be offline");
     send_request(&mut cluster, &[1], MaintenanceAction::Demote).unwrap();
@@ -609,7 +610,7 @@ fn stalled_broker_counts_as_stopped_and_is_elected_last() {
     stall_metadata(&mut cluster, 2);
     let reasons = strict_report(&cluster, &[3]).reasons;
     assert_eq!(reasons[1], "Counted as stopped (its metadata stands still): broker 2");
-    assert!(stop_report(&mut cluster, &[2]).can_stop);
+    assert!(stop_report(&cluster, &[2]).can_stop);
     assert_eq!(run_leader_transfer(&mut cluster), ["a-0 leader=3", "a-2 leader=3"]);
     let leader =
         |cluster: &TestCluster| cluster.image.partition(topic_id("a"), 0).unwrap().leader();
@@ -621,11 +622,11 @@ fn stalled_broker_counts_as_stopped_and_is_elected_last() {
 
 #[test]
 fn leader_that_dropped_its_followers_can_stop_and_hands_over_to_the_elr() {
-    let mut cluster = three_broker_cluster().with_partition_state("a", 0, &[1], 1, &[2, 3]);
-    let report = stop_report(&mut cluster, &[1]);
+    let cluster = three_broker_cluster().with_partition_state("a", 0, &[1], 1, &[2, 3]);
+    let report = stop_report(&cluster, &[1]);
     assert!(report.can_stop && report.warnings[0].contains("acks=1"), "{report:?}");
     assert!(!strict_report(&cluster, &[1]).can_stop);
-    let reasons = stop_report(&mut cluster, &[1, 2]).reasons;
+    let reasons = stop_report(&cluster, &[1, 2]).reasons;
     assert_eq!(reasons, ["3 partitions would be below min.insync.replicas"]);
     let preview = maintenance_request(&[1], MaintenanceAction::Demote)
         .preview(&cluster.decision_context(0))
@@ -653,13 +654,13 @@ fn demotion_does_not_hand_over_to_an_elr_member_that_was_down() {
 #[test]
 fn replica_that_catches_up_is_needed_below_the_minimum() {
     let mut cluster = three_broker_cluster().with_partition_state("a", 0, &[1], 1, &[]);
-    let report = stop_report(&mut cluster, &[3]);
+    let report = stop_report(&cluster, &[3]);
     assert_eq!(
         (report.can_stop, report.blocking_count, report.partitions[0].partition),
         (false, 1, 0)
     );
     stall_metadata(&mut cluster, 3);
-    assert!(stop_report(&mut cluster, &[3]).can_stop, "it needs the restart");
+    assert!(stop_report(&cluster, &[3]).can_stop, "it needs the restart");
 }
 
 const ELECTION_REASON: &str =
@@ -677,7 +678,7 @@ fn cluster_with_offline_partition() -> TestCluster {
 fn running_replica_of_offline_partition_prevents_the_stop() {
     let mut cluster = cluster_with_offline_partition();
     for nodes in [&[2][..], &[1, 2], &[2, 3, 4]] {
-        for report in [stop_report(&mut cluster, nodes), strict_report(&cluster, nodes)] {
+        for report in [stop_report(&cluster, nodes), strict_report(&cluster, nodes)] {
             assert_eq!(report.reasons, [ELECTION_REASON]);
             let [partition] = &report.partitions[..] else { panic!("{report:?}") };
             assert_eq!((report.can_stop, report.blocking_count), (false, 1));
@@ -720,27 +721,28 @@ fn replica_out_of_sync_is_needed_once_the_only_one_in_sync_is_silent() {
 #[test]
 fn stop_check_uses_the_minimum_of_the_partitions_brokers() {
     let cluster = TestCluster::new().with_feature(ELR_VERSION, 0).with_brokers(4);
-    let mut cluster = cluster.with_topic("a", &[&[1, 2, 4], &[1, 2, 3], &[1, 4, 2]]).with_config(
+    let cluster = cluster.with_topic("a", &[&[1, 2, 4], &[1, 2, 3], &[1, 4, 2]]).with_config(
         ConfigResource::broker(BrokerId(3)),
         MIN_INSYNC_REPLICAS,
         "2",
     );
-    let report = stop_report(&mut cluster, &[1, 2]);
+    let report = stop_report(&cluster, &[1, 2]);
     let [partition] = &report.partitions[..] else { panic!("{report:?}") };
     assert_eq!((report.can_stop, partition.partition, partition.min_isr), (false, 1, 2));
 }
 
 #[test]
 fn strict_check_refuses_every_warning() {
-    let mut cluster = three_broker_cluster().with_topic("two", &[&[1, 2]]);
-    assert!(stop_report(&mut cluster, &[1]).can_stop && strict_report(&cluster, &[3]).can_stop);
+    let cluster = three_broker_cluster().with_topic("two", &[&[1, 2]]);
+    assert!(stop_report(&cluster, &[1]).can_stop && strict_report(&cluster, &[3]).can_stop);
     let report = strict_report(&cluster, &[1]);
     let reason = "1 partition would be below min.insync.replicas: no more replicas than the minimum (strict)";
     assert_eq!(report.reasons, [reason]);
     assert_eq!((report.can_stop, report.blocking_count, report.unavoidable_count), (false, 1, 0));
     assert!(!strict_report(&cluster, &[NODE.0]).can_stop, "the only voter");
     let request = maintenance_request(&[1], MaintenanceAction::DemoteIfCanStop(Uuid::nil()));
-    let decision = request.change_demotions(&cluster.decision_context(0), RequestMark::NONE, true);
+    let request = MaintenanceRequest { is_strict: true, ..request };
+    let decision = request.change_demotions(&cluster.decision_context(0), RequestMark::NONE);
     assert!(decision.unwrap().records.is_empty());
 }
 

@@ -24,11 +24,17 @@ fn cluster(is_third_down: bool) -> TestCluster {
 fn refusals(cluster: &mut TestCluster) -> [Option<String>; 2] {
     (1..=3).for_each(|id| cluster.receive_heartbeat(id));
     let action = MaintenanceAction::DemoteIfCanStop(Uuid::from_u128(1));
-    let request =
-        MaintenanceRequest { nodes: vec![2], action, is_dry_run: false, is_command: true };
+    let request = MaintenanceRequest {
+        nodes: vec![2],
+        action,
+        is_dry_run: false,
+        is_command: true,
+        is_strict: false,
+    };
     [false, true].map(|is_strict| {
         let ctx = cluster.decision_context(0);
-        let decision = request.change_demotions(&ctx, RequestMark::NONE, is_strict).unwrap();
+        let request = MaintenanceRequest { is_strict, ..request.clone() };
+        let decision = request.change_demotions(&ctx, RequestMark::NONE).unwrap();
         assert_eq!(decision.records.is_empty(), decision.response.is_some());
         decision.response.map(|report| report.reasons[0].clone())
     })

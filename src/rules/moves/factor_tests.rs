@@ -316,8 +316,7 @@ fn factor_request_stops_internal_topic_auto_expansion() {
     let topic_id = cluster.image.topic_by_name(name).unwrap().id();
     let mark = UndersizedMark { topic_id, replica_count: 1, raises_min_isr: false };
     cluster.write_records(mark.to_record(&cluster.image, name));
-    // The empty list is the mark for a leader of an earlier release.
-    let mut op = Operation::new(cluster.with_config(ConfigResource::topic(name), FOLLOWERS, ""));
+    let mut op = Operation::new(cluster);
     let topics = vec![name.to_owned()];
     op.send_request(
         MovesAction::ChangeReplicationFactor {

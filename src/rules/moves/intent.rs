@@ -24,8 +24,6 @@ use crate::records::Record;
 use crate::rules::stored_features::StoredState;
 use crate::text_normalization::list;
 
-pub use crate::released::functions::is_managed_key;
-
 pub(crate) const DECOMMISSION: &str = "yakt.decommission";
 pub(crate) const EPOCHS: &str = "yakt.decommission.epochs";
 pub(crate) const REBALANCE: &str = "yakt.rebalance";

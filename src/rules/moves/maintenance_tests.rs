@@ -11,13 +11,19 @@ use crate::rules::stored_features::StoredState;
 use crate::rules::test_cluster::TestCluster;
 
 fn request(broker: i32, action: MaintenanceAction) -> MaintenanceRequest {
-    MaintenanceRequest { nodes: vec![broker], action, is_dry_run: false, is_command: true }
+    MaintenanceRequest {
+        nodes: vec![broker],
+        action,
+        is_dry_run: false,
+        is_command: true,
+        is_strict: false,
+    }
 }
 
 impl Operation {
     fn maintain(mut self, broker: i32, action: MaintenanceAction) -> Self {
         let ctx = self.cluster.decision_context(0);
-        let decision = request(broker, action).change_demotions(&ctx, RequestMark::NONE, false);
+        let decision = request(broker, action).change_demotions(&ctx, RequestMark::NONE);
         assert_eq!(self.cluster.apply_decision(decision.unwrap()), None);
         self
     }
@@ -81,7 +87,7 @@ fn check_without_a_demotion_warns_of_further_moves() {
     let warnings = |op: &Operation| {
         let ctx = op.cluster.decision_context(0);
         let request = request(2, MaintenanceAction::CanStop);
-        request.stop_report(&ctx, &BrokerDoubts::new(), ctx.now, false).unwrap().warnings
+        request.stop_report(&ctx, &BrokerDoubts::new(), ctx.now).unwrap().warnings
     };
     assert!(warnings(&op)[0].contains("is moving partitions"));
     op.run_until_done();

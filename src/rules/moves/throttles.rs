@@ -156,15 +156,6 @@ fn stored_entries(image: &Image, topic: &str, key: &str) -> Option<Entries> {
     list(text.unwrap_or_default()).map(parse_entry).collect()
 }
 
-/// The record that deletes an empty list of followers from an internal topic. A leader of release 0.3.0 or earlier takes
-/// that value for a mark, and adds replicas to the topic.
-pub fn unmark_internal_topic(image: &Image, topic: &str) -> Option<Record> {
-    let resource = ConfigResource::topic(topic);
-    let is_marked =
-        topic.starts_with("__") && image.config_value(&resource, FOLLOWER_LIST) == Some("");
-    config_change(image, &resource, FOLLOWER_LIST, None).filter(|_| is_marked)
-}
-
 fn parse_entry(entry: &str) -> Option<(PartitionIndex, i32)> {
     let (index, broker) = entry.split_once(':')?;
     Some((index.parse().ok()?, broker.parse().ok()?))

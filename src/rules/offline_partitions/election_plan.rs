@@ -338,7 +338,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::rules::replica_logs::{LogAnswer, ReplicaLogEnd, ReplicaLogs};
+    use crate::rules::replica_logs::{ReplicaLog, ReplicaLogs};
     use crate::rules::test_cluster::TestCluster;
 
     /// Only broker 3 is in sync, and it is down. Brokers 1 and 2 report these ends, or nothing yet.
@@ -347,10 +347,11 @@ mod tests {
         let mut cluster =
             cluster.with_fenced_brokers(&[3]).with_partition_state("a", 0, &[3], -1, &[]);
         let mut logs = ReplicaLogs::default();
-        for (broker, queries) in logs.due_queries(&cluster.image, cluster.ticks) {
+        for (broker, queries) in logs.all_due_queries(&cluster.image, cluster.ticks) {
             let Some(offset) = ends[broker.0 as usize - 1] else { continue };
-            let answer = LogAnswer::End(ReplicaLogEnd { epoch: (offset > 0).then_some(0), offset });
-            logs.add_answers(&cluster.image, broker, [(queries[0], answer)], cluster.ticks);
+            let last_epoch = (offset > 0).then_some(0);
+            let log = ReplicaLog { end_offset: offset, last_epoch, ..ReplicaLog::default() };
+            logs.add_results(&cluster.image, broker, [(queries[0], Ok(log))], cluster.ticks);
         }
         cluster.soft_state.replica_logs = Some(Arc::new(logs));
         cluster

@@ -157,7 +157,11 @@ impl Outage {
     pub(super) fn leader(&mut self) -> Option<i32> {
         self.query_brokers();
         let ctx = self.cluster.decision_context(0);
-        let decision = periodic_tasks::elect_leaderless(&ctx, PartitionCursor::default());
+        let decision = periodic_tasks::elect_leaderless(
+            &ctx,
+            &LeaderEligibility::of(&ctx),
+            PartitionCursor::default(),
+        );
         self.cluster.apply_decision(decision);
         self.view().leader().map(|leader| leader.0)
     }
@@ -165,7 +169,11 @@ impl Outage {
     /// The leader after Kafka's periodic check for unclean elections.
     pub(super) fn leader_after_periodic_check(&mut self) -> Option<i32> {
         let ctx = self.cluster.decision_context(0);
-        let decision = periodic_tasks::elect_unclean(&ctx, PartitionCursor::default());
+        let decision = periodic_tasks::elect_unclean(
+            &ctx,
+            &LeaderEligibility::of(&ctx),
+            PartitionCursor::default(),
+        );
         self.cluster.apply_decision(decision);
         self.cluster.soft_state.unclean_checks.note(&self.cluster.image, self.cluster.now);
         self.leader()
@@ -207,7 +215,7 @@ impl Outage {
         history.set_ended_processes(self.ended_processes.clone());
         logs.history = Arc::new(history);
         for _ in 0..self.replicas.len() {
-            for (broker, queries) in logs.due_queries(image, *ticks) {
+            for (broker, queries) in logs.all_due_queries(image, *ticks) {
                 let result = self.replicas.get(&broker).and_then(|it| it.answer(&queries[0]));
                 logs.add_results(image, broker, result.map(|it| (queries[0], it)), *ticks);
             }

@@ -179,10 +179,10 @@ fn complete_replica_is_awaited_and_needs_no_comparison() {
 
 #[test]
 fn recent_replica_that_is_down_is_awaited_until_the_limit() {
-    for (limit, wait_ms) in [(None, 5 * MINUTE_MS), (Some("40000"), 40_000)] {
+    for (limit, wait_ms) in [(None, 5 * MINUTE_MS), (Some(40_000), 40_000)] {
         with_outage(|mut outage| {
-            let key = "yakt.log.comparison.wait.ms".to_owned();
-            outage.cluster.settings.given.extend(limit.map(|it| (key, it.to_owned())));
+            let configured_ms = &mut outage.cluster.settings.log_comparison_wait_ms;
+            *configured_ms = limit.unwrap_or(*configured_ms);
             assert_eq!(outage.leader_after(60 * MINUTE_MS), None);
             outage.start(3, SHORT);
             outage.start(1, FULL);
@@ -195,7 +195,7 @@ fn recent_replica_that_is_down_is_awaited_until_the_limit() {
         });
     }
     with_outage(|mut outage| {
-        outage.cluster.settings.given.insert("yakt.log.comparison.wait.ms".into(), "-1".into());
+        outage.cluster.settings.log_comparison_wait_ms = -1;
         outage.start(3, SHORT);
         outage.start(1, SHORT);
         assert_eq!(outage.leader_after(600 * MINUTE_MS), None);

@@ -10,10 +10,9 @@ use super::rule::TOPICS;
 use super::values::{TopicDefaultValues, TopicValues};
 use super::violations::{TopicShape, Violation};
 use super::{
-    PolicyMode, TopicPolicy, file, outdated_voters, stored_entries, stored_modes,
-    topics_protected_by_name,
+    PolicyMode, TopicPolicy, file, stored_entries, stored_modes, topics_protected_by_name,
 };
-use crate::ids::{ApiKey, ConfigResource, listed};
+use crate::ids::{ApiKey, ConfigResource};
 use crate::image::{Image, TopicView};
 use crate::rules::ReadContext;
 use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
@@ -389,29 +388,10 @@ fn policy_warnings(view: &ReadContext<'_>, policy: &TopicPolicy) -> Vec<String> 
     if !super::has_policy(view.image) {
         return Vec::new();
     }
-    let releases = match outdated_voters(view) {
-        // The state was read from Apache's controllers.
-        _ if view.quorum.node_id < 0 => {
-            Some("Apache Kafka's controllers enforce neither rules nor protection.".to_owned())
-        }
-        Some(voters) if voters.is_empty() => None,
-        Some(voters) => {
-            let is_leading = view.quorum.leader.is_some_and(|leader| voters.contains(&leader));
-            let state = if is_leading { ", as it does now" } else { "" };
-            Some(format!(
-                "Rules and protection are not enforced while a controller with an older release leads{state}. Upgrade \
-                 controller {}.",
-                listed(voters)
-            ))
-        }
-        None => (view.quorum.voters.len() > 1).then(|| {
-            "Rules and protection are not enforced while a controller with an older release leads. With a \
-             metadata.version below 3.7-IV0 the releases of the controllers are unknown."
-                .to_owned()
-        }),
-    };
+    let apache_warning = "Apache Kafka's controllers enforce neither rules nor protection.";
+    let apache_warning = (view.quorum.node_id < 0).then(|| apache_warning.to_owned());
     let unreadable = policy.unreadable.iter();
     let unreadable =
         unreadable.map(|(key, reason)| format!("The entry {key} is not enforced: {reason}"));
-    releases.into_iter().chain(unreadable).collect()
+    apache_warning.into_iter().chain(unreadable).collect()
 }

@@ -18,9 +18,11 @@ use kafka_protocol::protocol::StrBytes;
 use super::report::{PolicyListing, PolicyReport};
 use super::*;
 use crate::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest};
+use crate::ids::BrokerId;
 use crate::ids::ConfigResource;
 use crate::observations::broker_files::ReportedFiles;
 use crate::rules::SoftStateChange;
+use crate::rules::health::{HealthEvidence, assess};
 use crate::rules::test_cluster::{TestCluster, broker_ids, topic_id};
 
 const TOPIC: i8 = 2;
@@ -841,43 +843,17 @@ fn invalid_entry_is_reported_and_others_apply() {
         cluster.create_topic("t 3 1"),
         "Rule a: partitions of t is 3, and must be at most 2."
     );
-    let mut health = crate::rules::health::ClusterHealth::default();
-    health.add_policy_problems(&cluster.decision_context(0), &TopicPolicy::of(&cluster.image));
+    let (view, policy) = (cluster.decision_context(0).view, TopicPolicy::of(&cluster.image));
+    let evidence = HealthEvidence { policy: Some(&policy), ..HealthEvidence::of(view, 0, None) };
+    let problem = assess(&evidence).problems.pop().unwrap();
     assert_eq!(
-        (&*health.problems[0].name, &health.problems[0].objects[..]),
+        (&*problem.name, &problem.objects[..]),
         ("unreadable_policy", &["a", "b"].map(String::from)[..])
     );
     assert_contains(
         preview_policy(&cluster, PolicyAction::Show).warnings.remove(1),
         "The entry b.topics is not enforced",
     );
-}
-
-#[test]
-fn voter_without_policy_support_is_reported() {
-    let mut cluster = TestCluster::new().with_brokers(1).with_topic("t", &[&[1]]);
-    let older_voter = crate::ids::Voter { id: BrokerId(7), ..cluster.quorum.voters[0].clone() };
-    cluster.quorum.voters = vec![cluster.quorum.voters[0].clone(), older_voter].into();
-    let register = |cluster: &mut TestCluster, name: &str| {
-        let features =
-            vec![crate::records::ControllerFeature { name: name.to_owned(), ..Default::default() }];
-        cluster.write_records([crate::records::RegisterControllerRecord {
-            controller_id: BrokerId(7),
-            features,
-            ..Default::default()
-        }]);
-    };
-    register(&mut cluster, "metadata.version");
-    assert_eq!(preview_policy(&cluster, PolicyAction::Show).warnings, [""; 0]);
-    let mut cluster = set_rules(cluster, "a.protect=true");
-    assert_eq!(
-        preview_policy(&cluster, PolicyAction::Show).warnings,
-        [
-            "Rules and protection are not enforced while a controller with an older release leads. Upgrade controller 7."
-        ]
-    );
-    register(&mut cluster, SUPPORT_FEATURE);
-    assert_eq!(preview_policy(&cluster, PolicyAction::Show).warnings, [""; 0]);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::image::partition::NO_LEADER_CHANGE;
 use crate::image::partition_marks::LastKnownElr;
 use crate::image::{BrokerRegistration, Image, Partition};
 use crate::records::batch::Batch;
-use crate::records::current::{ConfigRecord, MetadataRecord, PartitionChangeRecord};
+use crate::records::{ConfigRecord, PartitionChangeRecord, Record};
 use crate::rules::broker_changes::RECORDS_PER_SLICE_MAX;
 use crate::rules::configs::UNCLEAN_LEADER_ELECTION_ENABLE;
 
@@ -171,7 +171,7 @@ impl IsrHistory {
         }
         self.last_batch = Some((batch.epoch(), batch.time()));
         self.end_offset = batch.next_offset();
-        let records = if batch.is_control() { None } else { batch.decode_records().ok() };
+        let records = if batch.is_control() { None } else { batch.decode().ok() };
         let mut is_relevant = false;
         for (offset, record) in (batch.base_offset()..).zip(records.iter().flatten()) {
             is_relevant |= self.add_record(record, Stamp { offset, time: batch.time() });
@@ -246,9 +246,9 @@ impl IsrHistory {
         batch.map_or_else(BatchTime::default, |(_, time)| *time)
     }
 
-    fn add_record(&mut self, record: &MetadataRecord, stamp: Stamp) -> bool {
+    fn add_record(&mut self, record: &Record, stamp: Stamp) -> bool {
         match record {
-            MetadataRecord::Partition(created) => {
+            Record::Partition(created) => {
                 let key = (created.topic_id, created.partition_id);
                 let Some(mut history) = self.partitions.get(key) else { return false };
                 for (replica, state) in &mut history.replicas {
@@ -257,7 +257,7 @@ impl IsrHistory {
                 }
                 self.partitions.insert(key, &history);
             }
-            MetadataRecord::PartitionChange(change) => {
+            Record::PartitionChange(change) => {
                 let key = (change.topic_id, change.partition_id);
                 let Some(mut history) = self.partitions.get(key) else { return false };
                 if change.leader != NO_LEADER_CHANGE && stamp.offset >= self.image_end_offset {
@@ -268,17 +268,17 @@ impl IsrHistory {
                     self.partitions.insert(key, &history);
                 }
             }
-            MetadataRecord::RegisterBroker(it) => {
+            Record::RegisterBroker(it) => {
                 self.processes.entry((it.broker_id, it.broker_epoch)).or_insert(stamp.offset);
             }
-            MetadataRecord::BrokerRegistrationChange(it) => {
+            Record::BrokerRegistrationChange(it) => {
                 self.processes.entry((it.broker_id, it.broker_epoch)).or_insert(it.broker_epoch);
                 let change = (it.fenced != 0).then_some((stamp, it.fenced < 0));
                 self.fence_changes.entry(it.broker_id).or_default().extend(change);
                 self.unfencings.extend((it.fenced < 0).then_some(stamp));
             }
-            MetadataRecord::Config(config) => self.add_config(config, stamp.offset),
-            MetadataRecord::UnregisterBroker(_) => {}
+            Record::Config(config) => self.add_config(config, stamp.offset),
+            Record::UnregisterBroker(_) => {}
             _ => return false,
         }
         true

@@ -397,7 +397,7 @@ fn times_of_own_keys_can_have_a_unit() {
     let overrides = ["yakt.history.retention.ms=2d", "yakt.log.comparison.wait.ms=1m30s"];
     let settings = load_settings(None, &[], &overrides).unwrap();
     assert_eq!(settings.yakt_history_retention_ms, 172_800_000);
-    assert_eq!(settings.added().log_comparison_wait_ms, Some(90_000));
+    assert_eq!(settings.log_comparison_wait_ms, 90_000);
     let settings = load_settings(None, &[], &["yakt.history.retention.ms=-1"]).unwrap();
     assert_eq!(settings.yakt_history_retention_ms, -1);
     for refused in ["yakt.history.retention.ms=1M", "broker.session.timeout.ms=9s"] {

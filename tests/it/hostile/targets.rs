@@ -314,8 +314,8 @@ fn fuzz_snapshots(bytes: &[u8]) {
     };
     let mut loader =
         SnapshotLoader::new(5_000, 9, Some(image.side_bytes().into())).expect("our own file");
-    for record in image.records() {
-        loader.record(&record).expect("our own record");
+    for record in image.snapshot_records() {
+        loader.load_record(&record).expect("our own record");
     }
     drop(loader.finish().expect("our own snapshot"));
 }

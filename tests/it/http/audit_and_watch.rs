@@ -86,7 +86,7 @@ async fn audit_lists_changes_and_authors_newest_first() {
         "limit=0",
         "limit=1001",
         "order=up",
-        "chatter=1",
+        "routine=1",
         "routine=1",
     ] {
         assert_eq!(client.get(&format!("/v1/audit?{bad_query}")).await.status, 400, "{bad_query}");
@@ -616,7 +616,7 @@ async fn past_states_and_diffs_are_served() {
     assert_eq!(diff_texts(&format!("from={end_offset}&to={old_offset}")).await, ["deleted b"]);
     assert_eq!(diff_texts("from=0&topic=a").await, ["created a"]);
     assert!(diff_texts(&format!("from={old_offset}&action=config")).await.is_empty());
-    for bad_query in ["", "from=0&limit=0", "from=0&chatter=1", "from=0&to=soon"] {
+    for bad_query in ["", "from=0&limit=0", "from=0&routine=1", "from=0&to=soon"] {
         assert_eq!(client.get(&format!("/v1/diff?{bad_query}")).await.status, 400, "{bad_query}");
     }
 

@@ -15,7 +15,7 @@ use yakt::controller::leader_router::RemoteLeader;
 use yakt::feed::PublishedState;
 use yakt::http::HttpContext;
 use yakt::records::NoOpRecord;
-use yakt::rules::health::ClusterHealth;
+use yakt::rules::health::HealthAssessment;
 
 use super::client::{Client, TIMEOUT, send_raw_request};
 use super::node::{NoLeader, Node, follower_context, leader_context, start_server};
@@ -43,8 +43,8 @@ impl RemoteLeader for DisconnectedLeader {
     }
 }
 
-/// A leader that answers DescribeQuorum with the health of the cluster, or as an older release does.
-struct HealthReportingLeader(Option<ClusterHealth>);
+/// A leader that answers DescribeQuorum with the health of the cluster, or without it.
+struct HealthReportingLeader(Option<HealthAssessment>);
 
 impl RemoteLeader for HealthReportingLeader {
     fn send(&self, key: i16, body: Bytes) -> BoxedFuture<anyhow::Result<Bytes>> {
@@ -71,7 +71,7 @@ async fn leader_evaluates_cluster_health() {
     let problem = json!({"name": "a_new_one", "severity": "warning", "count": 2, "summary": "s",
         "hint": "h", "object_type": "broker", "objects": ["1", "2"]});
     let health_json = json!({"node_id": 3001, "is_complete": true, "problems": [problem]});
-    let health: ClusterHealth = serde_json::from_value(health_json).expect("health");
+    let health: HealthAssessment = serde_json::from_value(health_json).expect("health");
     let unreachable_problem = "unreachable_leader";
     for (leader, node, names) in [
         (
@@ -82,7 +82,7 @@ async fn leader_evaluates_cluster_health() {
         (
             Arc::new(HealthReportingLeader(None)) as Arc<dyn RemoteLeader>,
             3000,
-            vec!["low_disk_space"],
+            vec![unreachable_problem, "low_disk_space"],
         ),
         (
             Arc::new(DisconnectedLeader) as Arc<dyn RemoteLeader>,
@@ -91,7 +91,7 @@ async fn leader_evaluates_cluster_health() {
         ),
     ] {
         let (follower, _published) = follower_context(leader);
-        follower.metrics.disk_free_bytes.set(7);
+        follower.health.observations().host.lock().unwrap().disk_free_bytes = Some(7);
         let server = start_server(follower).await;
         let client = Client::connect(server.addresses()[0]).await;
         let response = client.get("/v1/health").await.json();

@@ -135,7 +135,7 @@ async fn kafka_metrics_are_exposed_in_both_spellings() {
     client.post("/register_broker", &broker).await;
     consume_quota(&node).await;
     let metrics = &node.context.metrics;
-    metrics.note_heartbeat(BrokerId(1), node.context.clock.ticks());
+    node.context.health.observations().note_heartbeat(BrokerId(1), node.context.clock.ticks());
     metrics.api(3).requests.inc();
     metrics.api(3).time.note_us(1500);
 

@@ -183,7 +183,7 @@ fn http_context(
         state_receiver.clone(),
         Arc::clone(&settings),
         Arc::clone(&clock),
-        Arc::clone(&metrics),
+        Arc::default(),
     ));
     HttpContext {
         published: state_receiver,

@@ -114,13 +114,13 @@ async fn long_lists_are_paginated() {
     let page = client.get("/v1/topics/a?from=1&limit=1").await.json();
     assert_eq!((&page["partitions"][0]["partition"], &page["next"]), (&json!(1), &json!(2)));
     assert_eq!((&page["partition_count"], &page["unwell_count"]), (&json!(3), &json!(0)));
-    let unhealthy_page = client.get("/v1/topics/a?unwell=true").await.json();
+    let unhealthy_page = client.get("/v1/topics/a?unhealthy=true").await.json();
     assert_eq!(
         (&unhealthy_page["partitions"], &unhealthy_page["next"]),
         (&json!([]), &json!(null))
     );
     assert_eq!(client.get("/v1/topics/a?unhealthy=true").await.json(), unhealthy_page);
-    assert_eq!(client.get("/v1/topics/a?unwell=yes").await.status, 400);
+    assert_eq!(client.get("/v1/topics/a?unhealthy=yes").await.status, 400);
     let full_topic = client.get("/v1/topics/a").await.json();
     assert_eq!(full_topic["partitions"].as_array().map(Vec::len), Some(3));
     assert_eq!(full_topic["partition_count"], json!(null), "a full request returns the same");
@@ -168,7 +168,7 @@ async fn health_problems_have_stable_names() {
         {"brokerId": registration["internalUUID"], "brokerStatus": "FENCED"}});
     let fence_response = client.post("/register_broker_change", &fence.to_string()).await;
     assert_eq!(fence_response.status, 200, "{fence_response:?}");
-    node.context.metrics.disk_free_bytes.set(1 << 20);
+    node.context.health.observations().host.lock().unwrap().disk_free_bytes = Some(1 << 20);
     let health = client.get("/v1/health").await.json();
     let problems = health["problems"].as_array().expect("problems");
     let summarize = |problem: &Value| {

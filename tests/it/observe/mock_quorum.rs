@@ -127,7 +127,8 @@ impl MockState {
         let id = SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() };
         let directory = tempfile::tempdir().unwrap();
         let (path, header) = (directory.path().join("snapshot"), SnapshotHeader::of(&image));
-        snapshot_file::write(&path, id, &header, METADATA_VERSION, image.records()).unwrap();
+        snapshot_file::write(&path, id, &header, METADATA_VERSION, image.snapshot_records())
+            .unwrap();
         self.snapshot = Some((id, std::fs::read(path).unwrap().into()));
     }
 

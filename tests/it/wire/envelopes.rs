@@ -5,7 +5,7 @@ use kafka_protocol::messages::{
     AllocateProducerIdsResponse, DescribeQuorumRequest, EnvelopeRequest, EnvelopeResponse,
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
-use yakt::controller::cluster_health_monitor::describe_quorum;
+use yakt::controller::cluster_health_monitor::health_question;
 use yakt::controller::forwarded_request_codec::CALL_KEY;
 use yakt::ids::ApiKey;
 use yakt::metrics::CloseReason;
@@ -196,7 +196,7 @@ async fn describe_quorum_is_forwarded_outside_ordered_write_queue() {
     let follower = Server::with_state(Settings::default(), state_with_leader(3001)).await;
     let mut client = follower.connect().await;
     let mut body = BytesMut::new();
-    describe_quorum(None).encode(&mut body, 0).unwrap();
+    health_question().encode(&mut body, 0).unwrap();
     client.send_and_receive(ApiKey::DescribeQuorum, 0, &body).await.unwrap();
     assert_eq!(*follower.fakes.unordered_forward_count.lock().unwrap(), 1);
 }

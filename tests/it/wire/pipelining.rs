@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use kafka_protocol::messages::{CreateTopicsResponse, MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
+use yakt::controller::large_reads::{RUNNING_READS_MAX, SMALL_READ_ITEMS_MAX};
 use yakt::feed::QuorumContact;
 use yakt::ids::{ApiKey, BrokerId, Offset, Stamp, Uuid, Voter};
 use yakt::metrics::CloseReason;
@@ -13,7 +14,6 @@ use yakt::records::{FeatureLevelRecord, Record};
 use yakt::settings::Settings;
 use yakt::time_and_random::{Clock, SystemClock};
 use yakt::wire::connection::IN_FLIGHT_MAX;
-use yakt::wire::read_requests::{READ_AT_ONCE_PARTITIONS_MAX, READS_ASIDE_MAX};
 
 use super::apis::api;
 use super::server::{
@@ -142,7 +142,7 @@ async fn large_read_is_offloaded_and_stays_ordered() {
     let request = MetadataRequest::default().with_topics(None);
     request.encode(&mut all_topics, 8).unwrap();
     // A large read waits for other large reads; a small one does not.
-    let permits = server.large_read_permits.acquire_many(READS_ASIDE_MAX as u32).await.unwrap();
+    let permits = server.large_read_permits.acquire_many(RUNNING_READS_MAX as u32).await.unwrap();
     client.send_request(ApiKey::Metadata as i16, 8, 1, &all_topics).await;
     client.send_request(ApiKey::ApiVersions as i16, 0, 2, &[]).await;
     assert!(has_no_response(&client).await);
@@ -158,7 +158,7 @@ async fn large_read_is_offloaded_and_stays_ordered() {
     assert_eq!(frame.get_i32(), 1);
     let response = MetadataResponse::decode(&mut frame, 8).unwrap();
     let partition_count = response.topics[0].partitions.len();
-    assert_eq!(partition_count, READ_AT_ONCE_PARTITIONS_MAX + 1);
+    assert_eq!(partition_count, SMALL_READ_ITEMS_MAX + 1);
     assert_eq!(client.receive_correlation_id().await, Some(2));
 }
 
@@ -176,7 +176,7 @@ async fn pipelined_large_and_small_responses_are_not_interleaved() {
         assert_eq!(frame.get_i32(), correlation + 1);
         let response = MetadataResponse::decode(&mut frame, 1).unwrap();
         let partition_count = response.topics[0].partitions.len();
-        assert_eq!((partition_count, frame.len()), (READ_AT_ONCE_PARTITIONS_MAX + 1, 0));
+        assert_eq!((partition_count, frame.len()), (SMALL_READ_ITEMS_MAX + 1, 0));
     }
 }
 

@@ -15,6 +15,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, oneshot, watch};
 use yakt::api::{AnyResponse, AnyWriteRequest, ApiResult};
 use yakt::controller::forwarded_request_codec::CALL_KEY;
+use yakt::controller::large_reads::SMALL_READ_ITEMS_MAX;
 use yakt::controller::leader_router::{AsyncApiHandler, KafkaRequest, LeaderRouter, RemoteLeader};
 use yakt::controller::mailbox::Mailbox;
 use yakt::controller::move_service::MoveService;
@@ -37,7 +38,6 @@ use yakt::wire::connection_limits::ConnectionLimits;
 use yakt::wire::context::{PeerRequest, PeerRequestHandler, WireContext};
 use yakt::wire::dispatch::Dispatcher;
 use yakt::wire::memory_budget::{BIG_BYTES_MAX, MemoryBudget};
-use yakt::wire::read_requests::READ_AT_ONCE_PARTITIONS_MAX;
 use yakt::wire::{self, KafkaListeners};
 
 /// How long a test waits for what must come.
@@ -117,6 +117,7 @@ impl Server {
             settings: Arc::clone(&settings),
         };
         let context = WireContext {
+            observations: Arc::default(),
             published: state_receiver,
             leader,
             feed: if real_fetch_server { Arc::new(fetch_server) } else { fakes.clone() },
@@ -127,8 +128,10 @@ impl Server {
         };
         let endpoint =
             Endpoint { name: "CONTROLLER".to_owned(), host: "127.0.0.1".to_owned(), port: 0 };
-        let dispatcher =
-            Dispatcher { budget: MemoryBudget::of(budget), ..Dispatcher::new(context, security) };
+        let dispatcher = Dispatcher {
+            budget: MemoryBudget::of(budget),
+            ..Dispatcher::new(context, security, None)
+        };
         let large_read_permits = Arc::clone(&dispatcher.reads.aside);
         let limits = ConnectionLimits::allowed(max_connections);
         let bound_listeners = wire::bind(&[endpoint]).await.unwrap();
@@ -172,7 +175,7 @@ pub(super) fn state_with_leader(leader: i32) -> PublishedState {
 
 /// The same for a leader, with a topic "large" whose partitions are too many to be named at once.
 pub(super) fn state_with_large_topic() -> PublishedState {
-    state_with_partitions(READ_AT_ONCE_PARTITIONS_MAX + 1)
+    state_with_partitions(SMALL_READ_ITEMS_MAX + 1)
 }
 
 /// The same, but the topic has so many partitions.

@@ -150,16 +150,15 @@ impl Cluster {
             unclean_leader_election_interval_ms: CHECK_INTERVAL_MS,
             ..Settings::default()
         };
-        let setting = match variant {
+        match variant {
             Variant::Product
             | Variant::NoCrashDetection
-            | Variant::Defective(Defect::NeverReportsLogs) => None,
+            | Variant::Defective(Defect::NeverReportsLogs) => {}
             Variant::Defective(Defect::ElectsHighestEpoch) => {
-                Some(("yakt.log.comparison.wait.ms", "-1"))
+                settings.log_comparison_wait_ms = -1;
             }
-            Variant::Defective(_) => Some(("yakt.log.comparison.enable", "false")),
-        };
-        settings.given.extend(setting.map(|(key, value)| (key.to_owned(), value.to_owned())));
+            Variant::Defective(_) => settings.compares_logs = false,
+        }
         let mut cluster = Self {
             variant,
             settings: Arc::new(settings),

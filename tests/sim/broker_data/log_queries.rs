@@ -74,7 +74,7 @@ impl Cluster {
             has_changed |=
                 logs.add_results(&hanging.image, id, hanging.queries.into_iter().map(timeout), now);
         }
-        for (id, queries) in self.log_queries.logs.due_queries(&self.image, now) {
+        for (id, queries) in self.log_queries.logs.all_due_queries(&self.image, now) {
             if self.log_queries.hanging_queries.contains_key(&id) {
                 continue;
             }

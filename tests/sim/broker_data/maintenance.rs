@@ -150,9 +150,10 @@ impl Cluster {
             action,
             is_dry_run: false,
             is_command: true,
+            is_strict: false,
         };
         let refusal = self.decide(move |ctx| {
-            request.change_demotions(ctx, arrival.unwrap_or_else(|| RequestMark::now(ctx)), false)
+            request.change_demotions(ctx, arrival.unwrap_or_else(|| RequestMark::now(ctx)))
         });
         let is_accepted = refusal == Some(None);
         self.log_event(format!("{action:?} of broker {}: {is_accepted}", broker.0));

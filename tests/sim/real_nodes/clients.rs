@@ -22,11 +22,11 @@ use super::safety::Observations;
 use super::world;
 use crate::client::kafka_client::KafkaClient;
 use crate::controller::cluster_health_monitor::{
-    DESCRIBE_QUORUM_VERSION, HealthAnswer, describe_quorum,
+    DESCRIBE_QUORUM_VERSION, HealthAnswer, health_question,
 };
 use crate::ids::Uuid;
 use crate::locks::lock;
-use crate::rules::health::ClusterHealth;
+use crate::rules::health::HealthAssessment;
 use crate::security::ConnectionSecurity;
 
 /// The names of all users and of short-lived topics begin with this. The timeline leaves out their lines.
@@ -105,9 +105,9 @@ impl Clients {
     }
 
     /// The health as this node judges it.
-    pub(super) fn status(&self, node: Host) -> JoinHandle<Option<Option<ClusterHealth>>> {
-        self.send(node, DESCRIBE_QUORUM_VERSION, describe_quorum(None), |response| {
-            HealthAnswer::from_response(&response).map(|answer| answer.assessment.health)
+    pub(super) fn status(&self, node: Host) -> JoinHandle<Option<Option<HealthAssessment>>> {
+        self.send(node, DESCRIBE_QUORUM_VERSION, health_question(), |response| {
+            HealthAnswer::from_response(&response).map(|answer| answer.assessment)
         })
     }
 

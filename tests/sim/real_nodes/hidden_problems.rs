@@ -13,7 +13,7 @@ use super::hosts::Host;
 use super::network::LinkCondition;
 use super::world;
 use crate::ids::{Epoch, PartitionIndex, TopicId};
-use crate::rules::health::{ClusterHealth, HealthProblem};
+use crate::rules::health::{HealthAssessment, HealthProblem};
 
 /// A leader misses a voter after 5 s, and a broker after 5.5 s.
 const NOTICE_TIME: Duration = Duration::from_secs(8);
@@ -62,7 +62,7 @@ impl KnownProblems {
     }
 
     /// `self` is from before the request for this health, and `after` from after its response.
-    pub(super) fn check_reported(&self, after: &Self, health: &ClusterHealth) {
+    pub(super) fn check_reported(&self, after: &Self, health: &HealthAssessment) {
         let is_from_leader = self.leader.is_some_and(|(id, _)| id == health.node_id);
         if !(health.is_complete && is_from_leader && self.leader == after.leader) {
             return;

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
 import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
@@ -34,11 +33,8 @@ class Upgrade:
         self.before, self.after = self.nodes[0].program, program
         self.writer = client.Client(run.seed, len(run.clients) + 1, run.cluster, {}, run.history, run.over)
         self.writes = 0
-        # These releases know nothing of the present place of the stored state.
-        self.is_before_0_3 = subprocess.check_output([self.before, "--version"], text=True).startswith(("yakt 0.1.", "yakt 0.2."))
         # The move needs brokers that copy no records, and would not begin beside stock brokers.
-        has_state = upgrade_state.has_stored_state(self.before) and not run.brokers
-        self.state = upgrade_state.StoredState(run, self.before, self.after) if has_state else None
+        self.state = None if run.brokers else upgrade_state.StoredState(run, self.before, self.after)
 
     def go_through(self) -> None:
         first, second, third = self.nodes
@@ -53,11 +49,9 @@ class Upgrade:
         self.replace(second, self.before)
         self.led_by(self.after)
         self.replace(second, self.after)
-        self.check_place(upgrade_state.DEFAULTS)
         self.downgrade_stopped_node(second, third)
         self.replace(second, self.after)
         self.led_by(self.after)
-        self.check_place(upgrade_state.OWN_RESOURCE)
         if self.state:
             self.state.restore_old_backup()
         if downgrade.is_promised(self.before):
@@ -71,16 +65,10 @@ class Upgrade:
         """The last node is upgraded while an upgraded one is stopped, which then returns with the old release."""
         node.terminate()
         self.replace(last_node, self.after)
-        self.check_place(upgrade_state.OWN_RESOURCE)
         node.program = self.before
         self.start(node)
         self.note(f"{node.id} has returned with the old release")
-        self.check_place(upgrade_state.DEFAULTS)
         self.led_by(self.before)
-
-    def check_place(self, resource_name: str) -> None:
-        if self.state and self.is_before_0_3:
-            self.state.wait_for_place(resource_name)
 
     def check_no_return(self, node: clusters.ChaosNode) -> None:
         """After the upgrade, the old release refuses the directory and leaves it usable."""

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from run import Run
 
 # The names of the configurations that can hold the state.
-DEFAULTS, OWN_RESOURCE = "", "2147483647"
+OWN_RESOURCE = "2147483647"
 PROTECTED_TOPIC, MOVING_TOPIC, LED_TOPIC = "stored-protected", "stored-moving", "stored-led"
 DEMOTED_BROKER, OTHER_BROKER = 2, 1
 # Moves need brokers that send heartbeats. These copy no records, so the move never ends.
@@ -26,11 +26,6 @@ HEARTBEAT_SECONDS = 0.5
 KEYS = {f"yakt.protected.{PROTECTED_TOPIC}", f"yakt.demoted.{DEMOTED_BROKER}", "yakt.replication.factor"}
 TOPIC_ALREADY_EXISTS, POLICY_VIOLATION = 36, 44
 WAIT_SECONDS = 60
-
-
-def has_stored_state(program: str) -> bool:
-    """Whether this release has the commands."""
-    return subprocess.run([program, "demote", "--help"], capture_output=True, check=False).returncode == 0
 
 
 class StoredState:

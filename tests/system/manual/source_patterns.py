@@ -14,7 +14,6 @@ SOURCE = REPOSITORY / "src"
 SETTINGS = SOURCE / "settings"
 
 KEY_ROW = re.compile(r'SupportedKey::(text|number|flag)_key\(\s*"([^"]+)"(.*?),?\s*"((?:[^"\\]|\\.)*)"\),\n', re.DOTALL)
-ADDED_DEFAULT = re.compile(r'given_or\(\s*"([a-z.]+)",\s*([\w-]+)')
 ASSIGNED_FIELD = re.compile(r"settings\.(\w+) = ")
 FIELD_DEFAULT = re.compile(r"pub (\w+): [^=]+ = (.+),\n")
 CONSTANT = re.compile(r"const (\w+): \w+ = (.+);\n")
@@ -95,12 +94,10 @@ def read_field_defaults() -> dict[str, str]:
 def read_supported_keys(run_help: str) -> list[SupportedKey]:
     """`run_help`: the output of `yakt run --help`, in which each of these keys is followed by its variable."""
     defaults = read_field_defaults()
-    added_code = (SETTINGS / "added_settings.rs").read_text()
-    added_defaults = {name: value.replace("_", "") for name, value in ADDED_DEFAULT.findall(added_code)}
     keys = []
     for kind, name, setter, description in KEY_ROW.findall((SETTINGS / "supported_keys.rs").read_text()):
         field = ASSIGNED_FIELD.search(setter)
-        default = defaults.get(field.group(1)) if field else added_defaults.get(name)
+        default = defaults.get(field.group(1)) if field else None
         keys.append(SupportedKey(name, kind, default, description))
     help_keys = re.findall(r"^  ([a-z.]+) \([A-Z_]+\)$", run_help, re.MULTILINE)
     require_same_names("KEY_ROW", (key.name for key in keys), "yakt run --help", help_keys)

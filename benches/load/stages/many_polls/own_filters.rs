@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 
 use super::{BROKERS, LONG_SESSION_TIMEOUT, PROGRAMS, get_request};
 use crate::closed_loop::Job;
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::process;
 use crate::stages::topics::{Create, Delete, delete_request, topic_name};
 
@@ -21,7 +21,7 @@ const REQUESTS: u64 = PROGRAMS as u64 / TOPICS_PER_REQUEST;
 /// The CPU seconds of the controller, from the broker's request until all streams have their events.
 pub(super) async fn measure_broker_stop(env: &Environment) -> Result<f64> {
     let (mut cluster, brokers) =
-        start_with_brokers(env, Subject::Yakt, 1, LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start(env, Subject::Yakt, 1, LONG_SESSION_TIMEOUT, BROKERS).await?;
     let mut client = cluster.connect().await?;
     let create = Create { topic_count: TOPICS_PER_REQUEST, partition_count: 1 };
     for number in 0..REQUESTS {

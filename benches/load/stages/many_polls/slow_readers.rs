@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 
 use super::{BROKERS, LONG_SESSION_TIMEOUT, PROGRAMS, get_request};
 use crate::closed_loop::Job;
-use crate::fake_brokers::start_with_brokers;
+use crate::fake_brokers::start;
 use crate::process;
 use crate::stages::topics::Create;
 
@@ -28,7 +28,7 @@ const SETTLE_TIME_MAX: Duration = Duration::from_secs(20);
 /// The growth of the controller's resident memory, in MB.
 pub(super) async fn measure_memory(env: &Environment) -> Result<f64> {
     let (mut cluster, _brokers) =
-        start_with_brokers(env, Subject::Yakt, 1, LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start(env, Subject::Yakt, 1, LONG_SESSION_TIMEOUT, BROKERS).await?;
     STATE.check_response(&cluster.connect().await?.call_api(&STATE.build_request(0)).await?)?;
     let node = &cluster.nodes[0];
     let address = node.http_address().await?;

@@ -1,13 +1,12 @@
 //! Asks each row of the table of stored features every question, with its state in either place.
 
 use super::{RestorePlan, RestoreSelection};
+use crate::admin::backup::DeletedTopics;
 use crate::describe::diff_states;
-use crate::features::gate;
 use crate::ids::Uuid;
 use crate::ids::{BrokerId, ConfigResource};
 use crate::image::Image;
 use crate::records::TopicRecord;
-use crate::records::{ControllerFeature, RegisterControllerRecord};
 use crate::rules::RECORDS_PER_DECISION_MAX;
 use crate::rules::configs::alter::{self, ConfigChanges};
 use crate::rules::configs::{ConfigLayers, overrides};
@@ -15,9 +14,9 @@ use crate::rules::maintenance::demotions::Demotions;
 use crate::rules::moves::intent::MoveIntent;
 use crate::rules::policy::{PolicyCache, TopicPolicy};
 use crate::rules::stored_features::{
-    OWN_RESOURCE, STORAGE_FEATURE, StoredFeature, StoredState, config_record, is_relocation,
+    OWN_RESOURCE, StoredFeature, StoredState, config_record, is_relocation,
 };
-use crate::rules::test_cluster::{NODE, TestCluster};
+use crate::rules::test_cluster::TestCluster;
 use crate::rules::undersized_topics::UndersizedMark;
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
@@ -74,26 +73,10 @@ fn example(feature: StoredFeature) -> Example {
     }
 }
 
-fn register_voter(cluster: &mut TestCluster, id: BrokerId, names: &[&str]) {
-    let features = names.iter().map(|name| ControllerFeature {
-        name: (*name).to_owned(),
-        min_supported_version: 0,
-        max_supported_version: 1,
-    });
-    let features = features.collect();
-    cluster.write_records([RegisterControllerRecord {
-        controller_id: id,
-        features,
-        ..Default::default()
-    }]);
-}
-
-/// A cluster whose voter runs this release, or an older one.
-fn new_cluster(is_upgraded: bool) -> TestCluster {
+fn new_cluster() -> TestCluster {
     let mut cluster = TestCluster::new().with_brokers(2).with_topic("a", &[&[1, 2]]);
     let topic_id = Uuid::from_u128(1_000);
     cluster.write_records([TopicRecord { name: OFFSETS_TOPIC.to_owned(), topic_id }]);
-    register_voter(&mut cluster, NODE, if is_upgraded { &[STORAGE_FEATURE] } else { &[] });
     cluster
 }
 
@@ -107,7 +90,7 @@ fn relocate(cluster: &mut TestCluster) -> usize {
     let batches = std::iter::from_fn(|| {
         let records = StoredState::of(&cluster.image).relocation_records();
         assert!(records.len() <= RECORDS_PER_DECISION_MAX);
-        let logged: Vec<_> = records.iter().map(|record| record.to_current()).collect();
+        let logged: Vec<_> = records.clone();
         assert_eq!(is_relocation(&logged), !records.is_empty());
         (!records.is_empty()).then(|| cluster.write_records(records))
     });
@@ -121,14 +104,12 @@ fn places<'a>(image: &'a Image, key: &str) -> [Option<&'a str>; 2] {
 
 fn for_each_row_and_place(check: impl Fn(Example, TestCluster)) {
     for feature in StoredFeature::ALL {
-        for is_upgraded in [false, true] {
-            let (example, mut cluster) = (example(feature), new_cluster(is_upgraded));
+        for resource in [&ConfigResource::cluster(), &*OWN_RESOURCE] {
+            let (example, mut cluster) = (example(feature), new_cluster());
             assert!(!(example.is_in_effect)(&cluster), "{feature:?}");
-            set(&mut cluster, example.key, Some(example.value));
+            let value = Some(example.value.to_owned());
+            cluster.write_records([config_record(resource, example.key, value)]);
             assert!((example.is_in_effect)(&cluster), "{feature:?}");
-            let expected =
-                [!is_upgraded, is_upgraded].map(|is_set| is_set.then_some(example.value));
-            assert_eq!(places(&cluster.image, example.key), expected, "{feature:?}");
             check(example, cluster);
         }
     }
@@ -170,16 +151,28 @@ fn configuration_requests_read_the_state_and_cannot_change_it() {
 fn restore_brings_back_only_the_policy() {
     let selection = RestoreSelection { configs: true, ..RestoreSelection::default() };
     for_each_row_and_place(|example, backup| {
-        for is_upgraded in [false, true] {
-            let mut cluster = new_cluster(is_upgraded);
-            let plan = RestorePlan::plan(&backup.image, &cluster.image, &selection).unwrap();
-            assert!(plan.configs.is_empty(), "{plan:?}");
-            assert_eq!(plan.is_empty(), !example.is_restored, "{plan:?}");
-            cluster.image = plan.image_with_configs(&cluster.image);
-            assert_eq!((example.is_in_effect)(&cluster), example.is_restored, "{plan:?}");
-            let plan = RestorePlan::plan(&backup.image, &cluster.image, &selection).unwrap();
-            assert!(plan.is_empty(), "{plan:?}");
-        }
+        let mut cluster = new_cluster();
+        let plan = RestorePlan::from_backup(
+            &backup.image,
+            &cluster.image,
+            &DeletedTopics::default(),
+            &selection,
+            0,
+        )
+        .unwrap();
+        assert!(plan.configs.is_empty(), "{plan:?}");
+        assert_eq!(plan.is_empty(), !example.is_restored, "{plan:?}");
+        cluster.image = plan.image_with_configs(&cluster.image);
+        assert_eq!((example.is_in_effect)(&cluster), example.is_restored, "{plan:?}");
+        let plan = RestorePlan::from_backup(
+            &backup.image,
+            &cluster.image,
+            &DeletedTopics::default(),
+            &selection,
+            0,
+        )
+        .unwrap();
+        assert!(plan.is_empty(), "{plan:?}");
     });
 }
 
@@ -196,7 +189,7 @@ fn migration_to_kafka_keeps_only_the_policy() {
 fn change_is_described_in_words_and_relocation_is_no_change() {
     for_each_row_and_place(|Example { key, .. }, mut cluster| {
         let image_with_state = cluster.image.clone();
-        let mut other_cluster = new_cluster(places(&cluster.image, key)[1].is_none());
+        let mut other_cluster = new_cluster();
         let texts = |from: &Image, to: &Image| {
             let changes = diff_states(from, to).into_iter();
             let changes = changes.filter(|change| !change.action.starts_with("controller."));
@@ -212,67 +205,33 @@ fn change_is_described_in_words_and_relocation_is_no_change() {
 }
 
 #[test]
-fn voter_without_the_feature_is_named() {
-    for feature in StoredFeature::ALL {
-        let mut cluster = new_cluster(false);
-        cluster.settings.node_id = BrokerId(3001);
-        assert_eq!(feature.outdated_voters(&cluster.decision_context(0)), Some(vec![NODE]));
-        register_voter(&mut cluster, NODE, &[feature.row().controller_feature]);
-        assert_eq!(feature.outdated_voters(&cluster.decision_context(0)), Some(Vec::new()));
-    }
-}
-
-#[test]
-fn state_follows_the_releases_of_the_voters() {
+fn state_moves_to_its_own_place() {
     for_each_row_and_place(|Example { key, value, is_in_effect, .. }, cluster| {
         let mut cluster = cluster.with_config(ConfigResource::cluster(), "yakt.other", "kept");
-        assert_eq!(relocate(&mut cluster), 0);
-        for (features, expected) in [
-            (&[STORAGE_FEATURE][..], [None, Some(value)]),
-            (&[], [Some(value), None]),
-            (&[STORAGE_FEATURE], [None, Some(value)]),
-        ] {
-            register_voter(&mut cluster, NODE, features);
-            assert!(is_in_effect(&cluster), "{key}");
-            relocate(&mut cluster);
-            assert_eq!(places(&cluster.image, key), expected);
-            assert!(is_in_effect(&cluster), "{key}");
-        }
+        relocate(&mut cluster);
+        assert_eq!(places(&cluster.image, key), [None, Some(value)]);
+        assert!(is_in_effect(&cluster), "{key}");
         assert_eq!(places(&cluster.image, "yakt.other"), [Some("kept"), None]);
     });
 }
 
 #[test]
-fn state_stays_among_the_defaults_without_registrations() {
-    let mut cluster = TestCluster::at_version(gate::CONTROLLER_REGISTRATION - 1);
-    set(&mut cluster, "yakt.demoted.1", Some("true"));
-    assert_eq!(relocate(&mut cluster), 0);
-    assert_eq!(places(&cluster.image, "yakt.demoted.1"), [Some("true"), None]);
-}
-
-#[test]
 fn value_that_was_set_under_apache_replaces_the_stored_one() {
-    let key = "yakt.policy.all.partitions";
-    for (features, expected) in
-        [(&[STORAGE_FEATURE][..], [None, Some("..2")]), (&[], [Some("..2"), None])]
-    {
-        let mut cluster = new_cluster(true);
-        set(&mut cluster, key, Some("..1"));
-        cluster.write_records([config_record(&ConfigResource::cluster(), key, Some("..2".into()))]);
-        register_voter(&mut cluster, NODE, features);
-        assert_eq!(StoredState::of(&cluster.image).entries("")[key], "..2");
-        assert_eq!(relocate(&mut cluster), 1);
-        assert_eq!(places(&cluster.image, key), expected);
-    }
+    let (key, mut cluster) = ("yakt.policy.all.partitions", new_cluster());
+    set(&mut cluster, key, Some("..1"));
+    assert_eq!(places(&cluster.image, key), [None, Some("..1")]);
+    cluster.write_records([config_record(&ConfigResource::cluster(), key, Some("..2".into()))]);
+    assert_eq!(StoredState::of(&cluster.image).entries("")[key], "..2");
+    assert_eq!(relocate(&mut cluster), 1);
+    assert_eq!(places(&cluster.image, key), [None, Some("..2")]);
 }
 
 #[test]
 fn large_state_is_moved_in_batches_and_stays_whole() {
-    let mut cluster = new_cluster(false);
+    let mut cluster = new_cluster();
     let keys = (10_000..15_000).map(|index| format!("yakt.protected.t{index}"));
     let defaults = ConfigResource::cluster();
     cluster.write_records(keys.map(|key| config_record(&defaults, &key, Some("true".into()))));
-    register_voter(&mut cluster, NODE, &[STORAGE_FEATURE]);
     cluster.write_records(StoredState::of(&cluster.image).relocation_records());
     assert_eq!(places(&cluster.image, "yakt.protected.t10000"), [None, Some("true")]);
     assert_eq!(places(&cluster.image, "yakt.protected.t14999"), [Some("true"), None]);
@@ -283,7 +242,7 @@ fn large_state_is_moved_in_batches_and_stays_whole() {
 
 #[test]
 fn cached_policy_follows_both_places() {
-    let mut cluster = new_cluster(true).with_config(ConfigResource::cluster(), "a.b", "c");
+    let mut cluster = new_cluster().with_config(ConfigResource::cluster(), "a.b", "c");
     let cache = PolicyCache::default();
     let is_protected = |cluster: &TestCluster, topic| {
         TopicPolicy::from_cache(&cluster.image, &cache).unwrap().is_protected(topic)
@@ -298,7 +257,7 @@ fn cached_policy_follows_both_places() {
 #[test]
 fn plan_names_the_topics_that_lose_their_protection() {
     let cluster = |field: &str, value| {
-        let mut cluster = new_cluster(true).with_topic("b", &[&[1]]).with_topic("c", &[&[1]]);
+        let mut cluster = new_cluster().with_topic("b", &[&[1]]).with_topic("c", &[&[1]]);
         for (key, value) in [("topics", "a|b"), ("protect", "true"), (field, value)] {
             set(&mut cluster, &format!("yakt.policy.p.{key}"), Some(value));
         }
@@ -315,7 +274,14 @@ fn plan_names_the_topics_that_lose_their_protection() {
         ("topics", "a|c", &[]),
     ] {
         let backup = cluster(field, value).image;
-        let plan = RestorePlan::plan(&backup, &current.image, &selection).unwrap();
+        let plan = RestorePlan::from_backup(
+            &backup,
+            &current.image,
+            &DeletedTopics::default(),
+            &selection,
+            0,
+        )
+        .unwrap();
         assert_eq!(plan.unprotected_topics(&current.image), expected, "{field}={value}");
     }
 }

@@ -35,7 +35,7 @@ pub(super) async fn check_brokers(
     settings: &Settings,
     cluster: Option<&Result<ClusterState, String>>,
 ) {
-    if !settings.added().compares_logs {
+    if !settings.compares_logs {
         let text = format!(
             "{LOG_COMPARISON_KEY}=false turns it off, so elections are those of Apache Kafka"
         );

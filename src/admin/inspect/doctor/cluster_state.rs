@@ -2,6 +2,7 @@
 
 use super::Findings;
 use crate::admin::inspect::status::status_from_yakt;
+use crate::build_info::{TOO_OLD, is_too_old};
 use crate::client::kafka_client::BootstrapControllers;
 use crate::ids::BrokerId;
 use crate::rules::health::{HealthProblem, NoteKind, ProblemKind, ProblemSeverity};
@@ -19,8 +20,13 @@ pub(super) async fn check_cluster(
     running_node: Option<BrokerId>,
 ) -> bool {
     let controllers =
-        BootstrapControllers { servers: servers.to_vec(), security: security.clone() };
-    let Ok(Some((status, details))) = status_from_yakt(&controllers).await else { return false };
+        BootstrapControllers { servers: servers.to_vec(), security: security.clone(), file: None };
+    let Ok(Some(status)) = status_from_yakt(&controllers).await else { return false };
+    // Controllers before 0.3.0 report no releases.
+    if status.versions.is_empty() || status.versions.values().any(|it| is_too_old(it)) {
+        findings.add_error(CATEGORY, format!("A controller {TOO_OLD}"));
+    }
+    let notes = status.health.notes();
     let lacks_leader = status.health.problem(ProblemKind::NoLeader).is_some();
     let problems = status.health.problems.into_iter();
     let is_missed = |it: &HealthProblem| {
@@ -30,7 +36,7 @@ pub(super) async fn check_cluster(
     let problems = problems.filter(|it| {
         is_missed(it) || it.object_type == "controller" && it.severity == ProblemSeverity::Critical
     });
-    let notes = details.notes.into_iter().filter(|note| {
+    let notes = notes.into_iter().filter(|note| {
         matches!(note.kind, NoteKind::DifferentDefaults | NoteKind::ControllerWithoutVote)
     });
     let notes = notes.map(|note| note.full_text());

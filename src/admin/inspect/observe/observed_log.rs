@@ -21,7 +21,7 @@ use crate::ids::{Millis, Offset};
 use crate::image::Image;
 use crate::locks::lock;
 use crate::records::batch::Batch;
-use crate::records::current::{MetadataRecord, ZkMigrationStateRecord};
+use crate::records::{Record, ZkMigrationStateRecord};
 use crate::settings::Settings;
 
 /// The index has a position for about each this many bytes.
@@ -204,11 +204,10 @@ impl ObservedLog {
         let path = self.folder.join(UNFINISHED_SNAPSHOT);
         fs::remove_file(&path).ok(); // only an interrupted write leaves it
         let level = image.features().metadata_version().unwrap_or(METADATA_VERSION_MIN);
-        let zookeeper_record = zookeeper_state.map(|zk_migration_state| {
-            MetadataRecord::from(ZkMigrationStateRecord { zk_migration_state })
-        });
+        let zookeeper_record = zookeeper_state
+            .map(|zk_migration_state| Record::from(ZkMigrationStateRecord { zk_migration_state }));
         let records = image.snapshot_records().chain(zookeeper_record);
-        snapshot_file::write_with_checksums(&path, id, &SnapshotHeader::of(image), level, records)?;
+        snapshot_file::write(&path, id, &SnapshotHeader::of(image), level, records)?;
         rename_file(&path, &self.folder.join(id.file_name()))?;
         sync_directory(&self.folder)?;
         let snapshot = Arc::new(Snapshot::open(&self.folder, id)?);

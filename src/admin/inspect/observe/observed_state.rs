@@ -10,8 +10,8 @@ use anyhow::Result;
 use crate::feed::snapshot_file::{self, SnapshotId};
 use crate::ids::Millis;
 use crate::image::{ApplyError, Image, SnapshotLoader};
+use crate::records::Record;
 use crate::records::batch::Batch;
-use crate::records::current::MetadataRecord;
 
 /// An image, with what it does not keep.
 #[derive(Clone, Default)]
@@ -60,18 +60,17 @@ impl ObservedState {
         )?)
     }
 
-    fn note_record(&mut self, record: &MetadataRecord) {
-        if let MetadataRecord::ZkMigrationState(record) = record {
+    fn note_record(&mut self, record: &Record) {
+        if let Record::ZkMigrationState(record) = record {
             self.zookeeper_state = Some(record.zk_migration_state);
         }
     }
 }
 
-fn known_records(batch: &Batch) -> impl Iterator<Item = Result<MetadataRecord, ApplyError>> {
+fn known_records(batch: &Batch) -> impl Iterator<Item = Result<Record, ApplyError>> {
     batch.raw_records().map(|raw_record| {
         let value = raw_record?.value;
-        let (record, version) =
-            (MetadataRecord::decode(value)?, MetadataRecord::version_of(value)?);
+        let (record, version) = (Record::decode(value)?, Record::version_of(value)?);
         if version > record.version_max() {
             return Err(ApplyError::Unreadable(format!(
                 "{} has the unknown version {version}",

@@ -266,10 +266,10 @@ impl ModelCluster {
     /// Elections, and replication from the leader.
     fn replicate(&mut self) {
         self.change_metadata(|cluster| {
-            let decision = periodic_tasks::elect_unclean(
-                &cluster.decision_context(0),
-                PartitionCursor::default(),
-            );
+            let ctx = cluster.decision_context(0);
+            let eligibility = LeaderEligibility::of(&ctx);
+            let decision =
+                periodic_tasks::elect_unclean(&ctx, &eligibility, PartitionCursor::default());
             cluster.apply_decision(decision);
         });
         let Some(partition) = self.partition() else { return };

@@ -13,7 +13,6 @@ use crate::rules::client_endpoints::{ReachableBrokers, broker_node, controller_f
 use crate::rules::leader_eligibility::LeaderEligibility;
 use crate::rules::partition_change::Election;
 use crate::rules::test_cluster::raw_ids;
-use crate::settings::LOG_COMPARISON_KEY;
 
 /// Without directories, without ELR, and with both.
 const LEVELS: [i16; 3] = [METADATA_VERSION_MIN, gate::DIRECTORIES, METADATA_VERSION_MAX];
@@ -295,8 +294,7 @@ fn only_the_first_election_of_a_process_after_stand_ins_is_clean() {
             let mut cluster = OneTopic::with_replicas(level, count);
             (1..count).for_each(|id| cluster.start_process(id));
             // Only the answers of the brokers could end the wait for a new directory.
-            let given = &mut cluster.0.settings.given;
-            given.insert(LOG_COMPARISON_KEY.to_owned(), "false".to_owned());
+            cluster.0.settings.compares_logs = false;
             cluster.start_process(count);
             assert_eq!(cluster.take_elections(), expected, "level {level}");
             assert!(!cluster.partition().recovering);
@@ -323,7 +321,7 @@ fn election_is_unclean_if_a_process_has_led_before_the_stand_in() {
 #[test]
 fn election_is_unclean_if_another_process_may_have_records() {
     let mut cluster = OneTopic::with_replicas(METADATA_VERSION_MAX, 2);
-    cluster.0.settings.given.insert(LOG_COMPARISON_KEY.to_owned(), "false".to_owned());
+    cluster.0.settings.compares_logs = false;
     (1..=2).for_each(|id| cluster.start_process(id));
     cluster.run_plan(|ctx| BrokerChangePlan::fence(ctx.image.broker(2.into()).unwrap()));
     let ctx = cluster.0.decision_context(0);

@@ -114,7 +114,8 @@ impl HistoryWriter {
         let id = SnapshotId { epoch: 1, end_offset: self.image.end_offset() };
         let path = self.directory.path().join(id.file_name());
         let header = SnapshotHeader::of(&self.image);
-        snapshot_file::write(&path, id, &header, METADATA_VERSION, self.image.records()).unwrap();
+        snapshot_file::write(&path, id, &header, METADATA_VERSION, self.image.snapshot_records())
+            .unwrap();
         self.snapshots.push(Arc::new(Snapshot::open(self.directory.path(), id).unwrap()));
         self.snapshots.last().unwrap().path()
     }

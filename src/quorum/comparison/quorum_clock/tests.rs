@@ -42,7 +42,7 @@ impl Voter {
             self.system.right_clock.advance_ms(1_000);
             for (node, error_ms) in (2..).zip(&errors_ms[1..]) {
                 let time = self.system.right_clock.now() + error_ms;
-                self.clock.on_peer_time(node, Some(time), Some(Duration::ZERO));
+                self.clock.on_peer_time(node, time, Some(Duration::ZERO));
             }
             self.update();
         }
@@ -94,7 +94,7 @@ fn small_differences_and_long_round_trips_are_no_problem() {
         for node in [2, 3] {
             let time = voter.system.right_clock.now() - round_trip_ms / 2;
             let round_trip = Duration::from_millis(round_trip_ms as u64);
-            voter.clock.on_peer_time(node, Some(time), Some(round_trip));
+            voter.clock.on_peer_time(node, time, Some(round_trip));
         }
         voter.update();
         assert_eq!((voter.error_ms(), voter.clock.problem()), (2_500, None));
@@ -140,20 +140,11 @@ fn without_a_majority_the_earliest_time_that_fits_the_log_is_used() {
 fn request_of_a_starting_voter_corrects_a_clock_but_confirms_none() {
     let voter = Voter::start(3, YEAR);
     for node in [2, 3] {
-        voter.clock.on_peer_time(node, Some(START - 20_000), None);
+        voter.clock.on_peer_time(node, START - 20_000, None);
     }
     voter.update();
     assert_eq!(voter.error_ms(), -20_000);
     assert_eq!(voter.run(1, &[YEAR, 0, 0]), 0);
-}
-
-#[test]
-fn first_upgraded_voter_behaves_like_a_single_one() {
-    let voter = Voter::start(3, 0);
-    [2, 3].into_iter().for_each(|node| voter.clock.on_peer_time(node, None, Some(Duration::ZERO)));
-    voter.run(1, &[0]);
-    assert_eq!(voter.run(3, &[YEAR]), 0);
-    assert_eq!(voter.run(30, &[YEAR]), YEAR);
 }
 
 #[test]

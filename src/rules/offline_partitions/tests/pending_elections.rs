@@ -48,7 +48,7 @@ fn each_wait_is_named_with_its_end() {
         ),
         (
             |it| {
-                it.cluster.settings.given.insert("yakt.log.comparison.wait.ms".into(), "-1".into());
+                it.cluster.settings.log_comparison_wait_ms = -1;
                 [1, 3].into_iter().for_each(|id| it.start(id, FULL));
             },
             &for_follower,
@@ -158,7 +158,7 @@ fn unclean_election_is_announced_from_the_change_of_the_setting_on() {
 #[test]
 fn kafkas_rules_name_the_last_leader_without_a_comparison() {
     with_outage(|mut outage| {
-        outage.cluster.settings.given.insert("yakt.log.comparison.enable".into(), "false".into());
+        outage.cluster.settings.compares_logs = false;
         outage.cluster.soft_state.replica_logs = None;
         outage.start(1, FULL);
         assert_wait(&mut outage, &format!("for broker 3, {UNLIMITED}"), None);

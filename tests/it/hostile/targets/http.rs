@@ -101,7 +101,7 @@ fn http_context() -> HttpContext {
         state_receiver.clone(),
         Arc::clone(&settings),
         Arc::clone(&clock),
-        Arc::clone(&metrics),
+        Arc::default(),
     ));
     HttpContext {
         published: state_receiver,

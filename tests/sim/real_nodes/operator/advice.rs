@@ -10,7 +10,7 @@
 
 use super::actions::run_command;
 use super::{Operator, sleep_ms};
-use crate::admin::inspect::status_with_details;
+use crate::admin::inspect::{ClusterStatus, status};
 use crate::client::kafka_client::BootstrapControllers;
 use crate::real_nodes_sim::availability::PROBLEMS_OF_THE_PAST;
 use crate::real_nodes_sim::hosts::{Host, PORT};
@@ -59,11 +59,12 @@ impl Operator<'_> {
         let mut servers: Vec<_> = self.listed_hosts().iter().map(|it| (it.name(), PORT)).collect();
         let first = step % servers.len().max(1);
         servers.rotate_left(first);
-        let controllers = BootstrapControllers { servers, security: ConnectionSecurity::none() };
-        match run_command(Host::CLIENTS, status_with_details(&controllers)).await {
-            Ok((status, mut details)) => {
-                details.remedies.retain(|it| !PROBLEMS_OF_THE_PAST.contains(&&*it.problem));
-                (status.health.node_id, details.remedies)
+        let controllers =
+            BootstrapControllers { servers, security: ConnectionSecurity::none(), file: None };
+        match run_command(Host::CLIENTS, status(&controllers)).await {
+            Ok(ClusterStatus { mut health, .. }) => {
+                health.remedies.retain(|it| !PROBLEMS_OF_THE_PAST.contains(&&*it.problem));
+                (health.node_id, health.remedies)
             }
             // The manual says to look at the hosts of the controllers.
             Err(error) => {

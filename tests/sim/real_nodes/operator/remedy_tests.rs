@@ -49,7 +49,6 @@ fn test_of(action: RemedyAction) -> RemedyTest {
         | RaiseSegmentBytes
         | ShowMoves
         | CheckControllerPauses
-        | UpgradeControllers
         | CorrectPolicy => RealProcesses("tests/it/remedies.rs"),
         CorrectLoginAtBrokers => RealProcesses("tests/it/logins_at_brokers.rs"),
         StopClonedBroker => RealProcesses("tests/it/clones.rs"),

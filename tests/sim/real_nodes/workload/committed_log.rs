@@ -80,7 +80,7 @@ impl Replay {
             if compared_node == Some(Some(host))
                 && state.image.end_offset() == self.image.end_offset()
             {
-                let is_equal = state.image.records().eq(self.image.records());
+                let is_equal = state.image.snapshot_records().eq(self.image.snapshot_records());
                 require(is_equal, "replay", || {
                     format!("{host} has another state than the log gives")
                 })?;
@@ -156,12 +156,12 @@ fn check_moves(image: &Image) -> CheckResult {
 
 fn check_snapshot(image: &Image) -> CheckResult {
     let mut loaded = Image::default();
-    for (offset, record) in (0..).zip(image.records()) {
+    for (offset, record) in (0..).zip(image.snapshot_records()) {
         loaded
             .apply(&record, Stamp { offset, time: 0 })
             .map_err(|it| ("snapshots", it.to_string()))?;
     }
-    let is_equal = loaded.records().eq(image.records());
+    let is_equal = loaded.snapshot_records().eq(image.snapshot_records());
     require(is_equal, "snapshots", || {
         "an image differs from the one that its records give".to_owned()
     })

@@ -251,13 +251,12 @@ async fn brokers_without_an_answer_do_not_pass() {
 
 #[tokio::test]
 async fn settings_are_checked_without_a_running_cluster() {
-    let given = [(LOG_COMPARISON_KEY.to_owned(), "false".to_owned())].into();
     let without_queries = Settings { yakt_moves_sizes: false, ..Settings::default() };
     let missing_file =
         Settings { yakt_moves_client_config: Some("missing".into()), ..Settings::default() };
     let cases = [
         (
-            Settings { given, ..without_queries.clone() },
+            Settings { compares_logs: false, ..without_queries.clone() },
             Severity::Passed,
             "yakt.log.comparison.enable=false turns it off",
         ),

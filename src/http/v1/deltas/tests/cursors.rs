@@ -5,7 +5,7 @@ use crate::feed::metadata_log::{EpochStart, MetadataLog};
 use crate::ids::{BrokerId, Epoch};
 use crate::image::SnapshotLoader;
 use crate::records::ProducerIdsRecord;
-use crate::rules::epoch_jump::epoch_jump_records;
+use crate::rules::epoch_jump::raise_epochs;
 
 /// The state of a node with this image, and with epochs that begin at these offsets.
 fn published_state(image: &Image, epochs: &[(Epoch, Offset)]) -> PublishedState {
@@ -30,7 +30,7 @@ fn cursors_of_a_lost_log_are_recognized() {
     let before_loss = published_state(&shared_part().image, &[(1, 0)]);
     let lost_log = published_state(&shared_part().with_topic("lost", &[&[1]]).image, &[(1, 0)]);
     let mut fixture = shared_part();
-    let records: Vec<_> = epoch_jump_records(&fixture.image).collect();
+    let records: Vec<_> = raise_epochs(&fixture.image).collect();
     fixture.write_records(records);
     let mut fixture = fixture.with_topic("new", &[&[1], &[1]]);
     let epochs = [(1, 0), (1_001, fork)];
@@ -144,7 +144,9 @@ async fn replaced_producer_blocks_are_deleted_also_after_a_restart() {
     let extra_state = Some(image.side_bytes().into());
     let mut loader =
         SnapshotLoader::new(image.end_offset(), image.last_epoch(), extra_state).expect("it reads");
-    image.records().for_each(|record| loader.record(&record).expect("the record fits"));
+    image
+        .snapshot_records()
+        .for_each(|record| loader.load_record(&record).expect("the record fits"));
     for image in [loader.finish().expect("nothing is left over"), image] {
         assert_eq!(producer_keys(&image, 0).await.1, ["2000", "3000"]);
         assert_eq!(producer_keys(&image, offsets[1]).await.1, ["-0", "-1000", "2000", "3000"]);

@@ -157,7 +157,9 @@ fn reloaded_image(image: &Image, with_extra_state: bool) -> Image {
     let extra_state = with_extra_state.then(|| image.side_bytes().into());
     let mut loader =
         SnapshotLoader::new(image.end_offset(), image.last_epoch(), extra_state).expect("it reads");
-    image.records().for_each(|record| loader.record(&record).expect("the record fits"));
+    image
+        .snapshot_records()
+        .for_each(|record| loader.load_record(&record).expect("the record fits"));
     loader.finish().expect("nothing is left over")
 }
 

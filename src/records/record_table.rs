@@ -2,9 +2,6 @@
 //!
 //! `record_macros.rs` explains the format. A new field needs one row; `tests/it/schemas.rs` compares the table with
 //! Kafka's schemas.
-//!
-//! A struct with `pub` is shared with the released type (`released/records.rs`), so its fields must not change.
-//! CONTRIBUTING.md says how to separate the two.
 
 use super::display_value::FieldValue;
 use super::field_codec::{self, DecodeError, EncodeError, FieldCodec, MessageCodec, RecordReader};
@@ -15,7 +12,7 @@ use crate::ids::{BrokerId, Secret, Uuid};
 
 records! {
     /// Registers a broker: a new registration, or its state in a snapshot.
-    0 RegisterBroker pub RegisterBrokerRecord 0..=4 {
+    0 RegisterBroker RegisterBrokerRecord 0..=4 {
         0+         broker_id: BrokerId,
         2+         is_migrating_zk_broker: bool,
         0+         incarnation_id: Uuid,
@@ -31,17 +28,17 @@ records! {
         4+ (tag 1) cordoned_log_dirs: Option<Vec<Uuid>> = None,
     }
     /// Removes a broker's registration.
-    1 UnregisterBroker pub UnregisterBrokerRecord 0..=0 {
+    1 UnregisterBroker UnregisterBrokerRecord 0..=0 {
         0+ broker_id: BrokerId,
         0+ broker_epoch: i64,
     }
     /// Creates a topic without partitions.
-    2 Topic pub TopicRecord 0..=0 {
+    2 Topic TopicRecord 0..=0 {
         0+ name: String,
         0+ topic_id: Uuid,
     }
     /// Sets a whole partition, epochs included: a new one, or its state in a snapshot.
-    3 Partition pub PartitionRecord 0..=2 {
+    3 Partition PartitionRecord 0..=2 {
         0+         partition_id: i32 = -1,
         0+         topic_id: Uuid,
         0+         replicas: Vec<BrokerId>,
@@ -59,7 +56,7 @@ records! {
         2+ (tag 2) last_known_elr: Option<Vec<BrokerId>> = None,
     }
     /// Sets one configuration key of a resource.
-    4 Config pub ConfigRecord 0..=0 {
+    4 Config ConfigRecord 0..=0 {
         /// See [`crate::ids::ConfigKind`].
         0+ resource_type: i8,
         0+ resource_name: String,
@@ -68,7 +65,7 @@ records! {
         0+ value: Option<String> = Some(String::new()),
     }
     /// Changes a partition. An absent field means no change; the partition epoch always increases.
-    5 PartitionChange pub PartitionChangeRecord 0..=2 {
+    5 PartitionChange PartitionChangeRecord 0..=2 {
         0+         partition_id: i32 = -1,
         0+         topic_id: Uuid,
         0+ (tag 0) isr: Option<Vec<BrokerId>> = None,
@@ -84,21 +81,21 @@ records! {
         1+ (tag 8) directories: Option<Vec<Uuid>> = None,
     }
     /// Fences a broker; written only before Kafka 3.3.
-    7 FenceBroker pub FenceBrokerRecord 0..=0 {
+    7 FenceBroker FenceBrokerRecord 0..=0 {
         0+ id: BrokerId,
         0+ epoch: i64,
     }
     /// Unfences a broker; written only before Kafka 3.3.
-    8 UnfenceBroker pub UnfenceBrokerRecord 0..=0 {
+    8 UnfenceBroker UnfenceBrokerRecord 0..=0 {
         0+ id: BrokerId,
         0+ epoch: i64,
     }
     /// Removes a topic with its partitions and its configuration.
-    9 RemoveTopic pub RemoveTopicRecord 0..=0 {
+    9 RemoveTopic RemoveTopicRecord 0..=0 {
         0+ topic_id: Uuid,
     }
     /// Sets a delegation token: a new, renewed or expired one.
-    10 DelegationToken pub DelegationTokenRecord 0..=0 {
+    10 DelegationToken DelegationTokenRecord 0..=0 {
         /// Principals have the form `User:alice`.
         0+ owner: String,
         0+ requester: String,
@@ -109,7 +106,7 @@ records! {
         0+ token_id: String,
     }
     /// Sets a user's SCRAM credential.
-    11 UserScramCredential pub UserScramCredentialRecord 0..=0 {
+    11 UserScramCredential UserScramCredentialRecord 0..=0 {
         0+ name: String,
         0+ mechanism: i8,
         0+ salt: Secret,
@@ -118,12 +115,12 @@ records! {
         0+ iterations: i32,
     }
     /// Sets a feature's finalized level; 0 removes the feature.
-    12 FeatureLevel pub FeatureLevelRecord 0..=0 {
+    12 FeatureLevel FeatureLevelRecord 0..=0 {
         0+ name: String,
         0+ feature_level: i16,
     }
     /// Sets one quota key of an entity.
-    14 ClientQuota pub ClientQuotaRecord 0..=0 {
+    14 ClientQuota ClientQuotaRecord 0..=0 {
         0+ entity: Vec<EntityData>,
         0+ key: String,
         0+ value: f64,
@@ -131,14 +128,14 @@ records! {
         0+ remove: bool,
     }
     /// Allocates a block of producer ids.
-    15 ProducerIds pub ProducerIdsRecord 0..=0 {
+    15 ProducerIds ProducerIdsRecord 0..=0 {
         0+ broker_id: BrokerId,
         0+ broker_epoch: i64 = -1,
         /// The first id after the block.
         0+ next_producer_id: i64,
     }
     /// Changes a broker's registration.
-    17 BrokerRegistrationChange pub BrokerRegistrationChangeRecord 0..=3 {
+    17 BrokerRegistrationChange BrokerRegistrationChangeRecord 0..=3 {
         0+         broker_id: BrokerId,
         0+         broker_epoch: i64,
         /// -1: unfenced; 0: no change; 1: fenced.
@@ -151,7 +148,7 @@ records! {
         3+ (tag 3) cordoned_log_dirs: Option<Vec<Uuid>> = None,
     }
     /// Adds an access control entry.
-    18 AccessControlEntry pub AccessControlEntryRecord 0..=0 {
+    18 AccessControlEntry AccessControlEntryRecord 0..=0 {
         0+ id: Uuid,
         0+ resource_type: i8,
         0+ resource_name: String,
@@ -162,36 +159,36 @@ records! {
         0+ permission_type: i8,
     }
     /// Removes an access control entry.
-    19 RemoveAccessControlEntry pub RemoveAccessControlEntryRecord 0..=0 {
+    19 RemoveAccessControlEntry RemoveAccessControlEntryRecord 0..=0 {
         0+ id: Uuid,
     }
     /// Changes nothing except the end offset.
-    20 NoOp pub NoOpRecord 0..=0 {}
+    20 NoOp NoOpRecord 0..=0 {}
     /// Progress of the migration from ZooKeeper; without effect in 4.x.
-    21 ZkMigrationState pub ZkMigrationStateRecord 0..=0 {
+    21 ZkMigrationState ZkMigrationStateRecord 0..=0 {
         0+ zk_migration_state: i8,
     }
     /// Removes a user's SCRAM credential.
-    22 RemoveUserScramCredential pub RemoveUserScramCredentialRecord 0..=0 {
+    22 RemoveUserScramCredential RemoveUserScramCredentialRecord 0..=0 {
         0+ name: String,
         0+ mechanism: i8,
     }
     /// Begins a metadata transaction: the following records take effect only when it ends.
-    23 BeginTransaction pub BeginTransactionRecord 0..=0 {
+    23 BeginTransaction BeginTransactionRecord 0..=0 {
         0+ (tag 0) name: Option<String> = None,
     }
     /// Ends the transaction: its records take effect.
-    24 EndTransaction pub EndTransactionRecord 0..=0 {}
+    24 EndTransaction EndTransactionRecord 0..=0 {}
     /// Aborts the transaction: its records never take effect.
-    25 AbortTransaction pub AbortTransactionRecord 0..=0 {
+    25 AbortTransaction AbortTransactionRecord 0..=0 {
         0+ (tag 0) reason: Option<String> = None,
     }
     /// Removes a delegation token.
-    26 RemoveDelegationToken pub RemoveDelegationTokenRecord 0..=0 {
+    26 RemoveDelegationToken RemoveDelegationTokenRecord 0..=0 {
         0+ token_id: String,
     }
     /// Registers a controller.
-    27 RegisterController pub RegisterControllerRecord 0..=0 {
+    27 RegisterController RegisterControllerRecord 0..=0 {
         0+ controller_id: BrokerId,
         0+ incarnation_id: Uuid,
         0+ zk_migration_ready: bool,
@@ -199,18 +196,18 @@ records! {
         0+ features: Vec<ControllerFeature>,
     }
     /// Clears the eligible leader replicas of one topic, or of all topics if the name is empty.
-    28 ClearElr pub ClearElrRecord 0..=0 {
+    28 ClearElr ClearElrRecord 0..=0 {
         0+ topic_name: String,
     }
     /// Removes a controller's registration.
-    29 UnregisterController pub UnregisterControllerRecord 0..=0 {
+    29 UnregisterController UnregisterControllerRecord 0..=0 {
         0+ controller_id: BrokerId,
     }
 }
 
 message! {
     /// A listener of a broker.
-    pub BrokerEndpoint 0..=4 {
+    BrokerEndpoint 0..=4 {
         0+ name: String,
         0+ host: String,
         0+ port: u16,
@@ -220,7 +217,7 @@ message! {
 
 message! {
     /// The range of a feature that a broker supports.
-    pub BrokerFeature 0..=4 {
+    BrokerFeature 0..=4 {
         0+ name: String,
         0+ min_supported_version: i16,
         0+ max_supported_version: i16,
@@ -229,7 +226,7 @@ message! {
 
 message! {
     /// A listener of a controller.
-    pub ControllerEndpoint 0..=0 {
+    ControllerEndpoint 0..=0 {
         0+ name: String,
         0+ host: String,
         0+ port: u16,
@@ -239,7 +236,7 @@ message! {
 
 message! {
     /// The range of a feature that a controller supports.
-    pub ControllerFeature 0..=0 {
+    ControllerFeature 0..=0 {
         0+ name: String,
         0+ min_supported_version: i16,
         0+ max_supported_version: i16,
@@ -248,7 +245,7 @@ message! {
 
 message! {
     /// One part of a quota entity: a user, a client id or an address.
-    pub EntityData 0..=0 {
+    EntityData 0..=0 {
         0+ entity_type: String,
         /// None means the default entity of that type; Kafka's default value is the empty string.
         0+ entity_name: Option<String> = Some(String::new()),

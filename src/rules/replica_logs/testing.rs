@@ -1,0 +1,36 @@
+//! A round of queries in one step, for tests. A node makes the same calls in parts, between its requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{LogQuery, PackedQueries, QueryResult, ReplicaLogs};
+use crate::ids::BrokerId;
+use crate::image::Image;
+use crate::time_and_random::Ticks;
+
+impl ReplicaLogs {
+    /// All queries that are due, by broker.
+    pub(crate) fn all_due_queries(
+        &self,
+        image: &Image,
+        now: Ticks,
+    ) -> BTreeMap<BrokerId, Vec<LogQuery>> {
+        let parts = self.due_queries(image, &BTreeSet::new(), now);
+        let unpack = |parts: Vec<_>| parts.into_iter().flat_map(PackedQueries::unpack).collect();
+        parts.into_iter().map(|(broker, parts)| (broker, unpack(parts))).collect()
+    }
+
+    /// Stores the results of queries that were made from this image, and drops the outdated ones of this broker. Returns
+    /// whether an election would see a difference.
+    pub(crate) fn add_results(
+        &mut self,
+        image: &Image,
+        broker: BrokerId,
+        results: impl IntoIterator<Item = (LogQuery, QueryResult)>,
+        now: Ticks,
+    ) -> bool {
+        let Some(registration) = image.broker(broker) else { return false };
+        let has_changed = self.add_partial_results((broker, registration.epoch), results, now);
+        self.finish_round(image, broker, now);
+        has_changed
+    }
+}
