@@ -58,14 +58,15 @@ use rustix::fs::Mode;
 use crate::admin::recovery::stopped_node;
 use crate::build_info::RELEASE_AND_COMMIT;
 use crate::client::read_kubernetes_secrets;
+use crate::clock::SystemClock;
+use crate::entropy::random_source;
 use crate::format::{self, FormatOptions, InitialControllers};
 use crate::ids::base64;
-use crate::rules::config_keys;
 use crate::settings::Settings;
 use crate::settings::suggestions::KafkaKeys;
 use crate::text_escaping::escape_lines;
 use crate::text_normalization;
-use crate::time_and_random::{Clock, RandomSource, SystemClock};
+use crate::time_and_random::Clock;
 use nonblocking_stderr::StderrLog;
 
 /// Written by `tests/it/licenses.rs`.
@@ -396,9 +397,7 @@ fn run_command(command: Option<Command>, log: &StderrLog) -> anyhow::Result<Exit
         Some(Command::Diff(args)) => return diff::run_diff(&args, log),
         Some(Command::Grafana(args)) => print_line(args.requested_file().trim_end())?,
         Some(Command::Format(args)) => print_line(&format_directories(args)?.join("\n"))?,
-        Some(Command::RandomUuid) => {
-            print_line(&base64(RandomSource::from_entropy().uuid()).to_string())?
-        }
+        Some(Command::RandomUuid) => print_line(&base64(random_source().uuid()).to_string())?,
         Some(Command::Export(args)) => export::run_export(&args)?,
         Some(Command::Backup(args)) => backup::run_backup(&args)?,
         Some(Command::Restore(args)) => restore::run_restore(&args)?,
@@ -450,7 +449,7 @@ fn format_directories(args: FormatArgs) -> anyhow::Result<Vec<String>> {
         }
         return Ok(lines);
     }
-    format::format(&settings, &options, SystemClock::new().now(), &RandomSource::from_entropy())
+    format::format(&settings, &options, SystemClock::new().now(), &random_source())
 }
 
 /// Parses options of `yakt format`, as Apache's container image takes them from a variable.
@@ -495,15 +494,9 @@ fn load_settings(file: Option<&Path>, overrides: &[String]) -> anyhow::Result<Se
         file,
         environment_variables(),
         overrides,
-        KafkaKeys(&kafka_config_keys()),
+        KafkaKeys(&crate::rules::config_keys::broker_key_names()),
         &read_kubernetes_secrets::read_object,
     )
-}
-
-/// The settings of a node inside another program: the built-in defaults, and these `key=value` pairs.
-pub(crate) fn load_settings_without_environment(properties: &[String]) -> anyhow::Result<Settings> {
-    let keys = kafka_config_keys();
-    Settings::load(None, [], properties, KafkaKeys(&keys), &read_kubernetes_secrets::read_object)
 }
 
 /// [`load_settings`] for what only works on directories, and needs no certificates and logins.
@@ -511,7 +504,7 @@ fn load_offline_settings(file: Option<&Path>) -> anyhow::Result<Settings> {
     Settings::load_offline(
         file,
         environment_variables(),
-        KafkaKeys(&kafka_config_keys()),
+        KafkaKeys(&crate::rules::config_keys::broker_key_names()),
         &read_kubernetes_secrets::read_object,
     )
 }
@@ -520,10 +513,6 @@ fn environment_variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os().filter_map(|(name, value)| {
         Some((name.into_string().ok()?, value.to_string_lossy().into()))
     })
-}
-
-fn kafka_config_keys() -> Vec<&'static str> {
-    config_keys::BROKER.iter().map(|key| key.name).collect()
 }
 
 /// Runs the requests of a command on this thread.

@@ -6,6 +6,7 @@ pub(crate) mod coordinator_requests;
 pub(crate) mod log_dirs;
 pub(crate) mod awaited_responses;
 pub mod single_controller_connection;
+pub(crate) mod broker_files;
 pub mod cluster_address;
 pub mod http_client;
 mod configure_http_client;

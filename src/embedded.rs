@@ -15,8 +15,11 @@ use tokio::net::TcpSocket;
 use tokio::sync::oneshot;
 
 use crate::admin::recovery::stopped_node;
-use crate::cli::load_settings_without_environment;
+use crate::client::read_kubernetes_secrets;
 use crate::node::{self, RunningNode};
+use crate::rules::config_keys::broker_key_names;
+use crate::settings::Settings;
+use crate::settings::suggestions::KafkaKeys;
 
 /// A node that is not ready after this time does not start, for example because the other voters do not run.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -186,7 +189,7 @@ impl NodeBuilder {
             // The log has secrets, and the umask belongs to the program. Only the owner of a directory can change its mode.
             fs::set_permissions(&settings.metadata_log_dir, Permissions::from_mode(0o700)).ok();
         }
-        let cluster_id = settings.cluster_id.clone();
+        let cluster_id = settings.identity.cluster_id.clone();
         Ok((RunningNode::start(settings, directory).await?, cluster_id))
     }
 }
@@ -206,4 +209,10 @@ impl Drop for NodeThread {
             handle.join().ok();
         }
     }
+}
+
+/// The settings of a node inside another program: the built-in defaults, and these `key=value` pairs.
+pub(crate) fn load_settings_without_environment(properties: &[String]) -> Result<Settings> {
+    let keys = broker_key_names();
+    Settings::load(None, [], properties, KafkaKeys(&keys), &read_kubernetes_secrets::read_object)
 }

@@ -27,7 +27,8 @@ use crate::files;
 use crate::ids::{BrokerId, Endpoint, Millis, Uuid, Voter, base64};
 use crate::records::{FeatureLevelRecord, Record};
 use crate::settings::Settings;
-use crate::sockets::{LOCALHOST, host_name, is_this_machine};
+use crate::settings::listeners::LOCALHOST;
+use crate::sockets::{host_name, is_this_machine};
 use crate::text_normalization;
 use crate::time_and_random::RandomSource;
 use directory_locks::LockedDirectory;
@@ -336,7 +337,7 @@ pub fn open(
         let mut options = first_start_options(settings, cluster_id, random)?;
         options.release_version = release_version.map(str::to_owned);
         lines = format(settings, &options, now, random)?;
-        settings.cluster_is_new = cluster_id.is_none();
+        settings.identity.cluster_is_new = cluster_id.is_none();
     }
     for other_dir in directories(settings) {
         if let Some(meta) = MetaProperties::read(&other_dir)? {
@@ -359,14 +360,14 @@ pub fn open(
         meta.write(&directory, now)?;
     }
     kafka_start_guard::refuse_kafka_log(&directory)?;
-    settings.cluster_id = meta.cluster_id;
-    settings.directory_id = meta.directory_id;
-    settings.is_formatted_by_administrator = !meta.is_unattended;
-    settings.host_names = meta.host_names;
-    settings.left_behind = meta.left_behind;
-    settings.earlier_controllers = meta.earlier_controllers;
+    settings.identity.cluster_id = meta.cluster_id;
+    settings.identity.directory_id = meta.directory_id;
+    settings.identity.is_formatted_by_administrator = !meta.is_unattended;
+    settings.identity.host_names = meta.host_names;
+    settings.identity.left_behind = meta.left_behind;
+    settings.identity.earlier_controllers = meta.earlier_controllers;
     let bootstrap = bootstrap_checkpoint::read_beginning(&directory)?;
-    settings.initial_voters.clone_from(&bootstrap.voters);
+    settings.identity.initial_voters.clone_from(&bootstrap.voters);
     let records = bootstrap.records.unwrap_or_else(default_bootstrap_records);
     check_feature_levels(&directory, &records)?;
     Ok(OpenedDirectory { lock, records, voters: bootstrap.voters, lines })
@@ -470,7 +471,10 @@ pub fn info(settings: &Settings) -> (String, bool) {
     for directory in directories(settings) {
         let path = directory.display().to_string();
         match MetaProperties::read(&directory) {
-            _ if !directory.exists() => problems.push(format!("{path} does not exist")),
+            // A directory that this user may not enter gets the error of the read.
+            _ if matches!(directory.try_exists(), Ok(false)) => {
+                problems.push(format!("{path} does not exist"))
+            }
             Ok(None) => {
                 problems.push(format!("{path} is not formatted."));
                 existing_dirs.push(path);

@@ -65,7 +65,7 @@ use crate::settings::Settings;
 use crate::settings::listeners::HttpListener;
 use crate::sockets::BoundPort;
 
-pub use connections::{BODY_BYTES_MAX, CONNECTIONS_MAX, HEADERS_MAX};
+pub use connections::{BODY_BYTES_MAX, HEADERS_MAX};
 pub use context::{HttpContext, SnapshotMaker};
 pub use health::is_ready;
 pub(crate) use health::unready_reason;
@@ -467,7 +467,7 @@ struct RouterShared {
 /// inner layers at each layer of each request.
 fn shared_extensions(context: &HttpContext) -> Extensions {
     let mut extensions = Extensions::new();
-    extensions.insert(broker_configs::BrokerFileCache::new(&context.settings));
+    extensions.insert(crate::client::broker_files::BrokerFileCache::new(&context.settings));
     extensions.insert(auth::reader_rights::RightsCache::new(context));
     extensions.insert(size_measurement::SizeCache::new(context));
     extensions.insert(history::watch_stream::SharedLogReader::default());

@@ -24,6 +24,8 @@ pub(crate) use voting_status::VotingStatus;
 pub type TopicId = Uuid;
 /// A partition's number within its topic.
 pub type PartitionIndex = i32;
+/// A partition: the id of its topic, and its index.
+pub type PartitionKey = (TopicId, PartitionIndex);
 /// A position in the metadata log: without gaps over all committed records, and the same on every node.
 pub type Offset = i64;
 /// A leader epoch: Raft's term; for partitions, the number of their leader changes.
@@ -215,6 +217,12 @@ pub struct QuorumView {
 }
 
 impl QuorumView {
+    /// Whether this is the view of a process that follows Apache's controllers, as `yakt observe`
+    /// does. It is no member of their quorum, and has no node id.
+    pub fn observes_apache(&self) -> bool {
+        self.node_id < 0
+    }
+
     /// Whether this node is the leader of the newest epoch it knows. It may not have passed the leader
     /// barrier yet (`active`), and another leader may have been elected without its knowledge.
     pub fn leads(&self) -> bool {

@@ -66,6 +66,8 @@ pub mod text_escaping;
 mod text_phrases;
 mod environment;
 pub mod time_and_random;
+pub mod clock;
+pub mod entropy;
 pub mod features;
 pub mod refusal;
 pub mod files;

@@ -52,7 +52,9 @@ use crate::feed::delayed_fetch::FetchServer;
 use crate::feed::{PublishedState, copied_log_end};
 use crate::format::{self, OpenedDirectory};
 // `yakt doctor` asks the brokers as a node does.
-pub(crate) use crate::http::broker_configs::{BrokerFileCache, BrokerFiles};
+use crate::client::broker_files::BrokerFileCache;
+use crate::clock::SystemClock;
+use crate::entropy::random_source;
 use crate::http::{self, HttpServer};
 use crate::ids::{Epoch, Voter};
 use crate::metrics::Metrics;
@@ -60,7 +62,7 @@ use crate::observations::NodeObservations;
 use crate::quorum::{Quorum, QuorumEvents};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
-use crate::time_and_random::{Clock, RandomSource, SystemClock};
+use crate::time_and_random::Clock;
 use crate::wire::{self, BoundListener, KafkaListeners, WireContext};
 use confirmed_reads::ConfirmingMailbox;
 use quorum_adapters::{PeerApi, QuorumApi};
@@ -152,7 +154,7 @@ pub(crate) fn open_directory(
     cluster_id: Option<&str>,
     release_version: Option<&str>,
 ) -> anyhow::Result<OpenedDirectory> {
-    let (now, random) = (SystemClock::new().now(), RandomSource::from_entropy());
+    let (now, random) = (SystemClock::new().now(), random_source());
     let directory = format::open(settings, cluster_id, release_version, now, &random)?;
     for note in &settings.notes {
         tracing::warn!("{note}");
@@ -322,17 +324,13 @@ fn start_controller(
     let fetch_server = FetchServer::new(
         state_receiver.clone(),
         Arc::clone(&clock),
-        &settings.cluster_id,
+        &settings.identity.cluster_id,
         settings.controller_quorum_fetch_timeout_ms,
     )
     .with_copied_log_end(copied_log_end::read(&settings.metadata_log_dir));
     let bootstrap_records = opened_directory.records.clone();
-    let core = QuorumController::new(
-        Arc::clone(settings),
-        bootstrap_records,
-        RandomSource::from_entropy(),
-    )
-    .with_broker_files(state_receiver.borrow().broker_files.clone());
+    let core = QuorumController::new(Arc::clone(settings), bootstrap_records, random_source())
+        .with_broker_files(state_receiver.borrow().broker_files.clone());
     let (controller, handle) =
         ControllerLoop::new(core, Arc::clone(&clock), Arc::new(quorum.clone()), events);
     let quorum_clock = quorum.clock();
@@ -422,7 +420,7 @@ fn start_background_tasks(
         Arc::clone(settings),
     );
     quorum.fault().spawn_vital("the redirect to new controllers", redirect_task);
-    if !settings.earlier_controllers.is_empty() {
+    if !settings.identity.earlier_controllers.is_empty() {
         let old_controller_check = watch_old_controllers::watch_old_controllers(
             Arc::clone(settings),
             security.clone(),

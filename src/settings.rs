@@ -17,6 +17,7 @@ pub(crate) mod image_variables;
 pub mod supported_keys;
 pub mod security_keys;
 pub mod listeners;
+mod node_identity;
 mod validate_log_filter;
 pub mod suggestions;
 mod startup_notes;
@@ -36,10 +37,11 @@ use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::ids::{BrokerId, Endpoint, Secret, Uuid, Voter};
+use crate::ids::{BrokerId, Endpoint, Secret};
 use crate::metrics::AuthorizerMetrics;
 use listener_security::ListenerSecurityKeys;
 use listeners::{HttpListener, ProtocolMap, join};
+pub use node_identity::NodeIdentity;
 pub use properties::parse_properties;
 pub use sources::describe_controller;
 pub(crate) use sources::read_unresolved;
@@ -71,29 +73,8 @@ with_defaults! {
     pub struct Settings {
         /// `node.id`.
         pub node_id: BrokerId = BrokerId(3000),
-        /// From `meta.properties` of the metadata directory.
-        pub cluster_id: String = String::new(),
-        /// Whether the cluster id was generated at this start, so that no other node can belong to the
-        /// cluster yet.
-        pub cluster_is_new: bool = false,
-        /// From `meta.properties` of the metadata directory. With the node id it identifies this voter.
-        pub directory_id: Uuid = Uuid::nil(),
-        /// From `meta.properties` too: an administrator formatted the directory, not an unattended start. A majority of such
-        /// voters can create a quorum. Others wait for all voters, since a missing one may have the log of the cluster.
-        pub is_formatted_by_administrator: bool = false,
-        /// From `meta.properties` too: this node has lost its log. It cannot create a quorum, only be added
-        /// again.
-        pub log_was_lost: bool = false,
-        /// From `meta.properties` too: all host names that this machine has had, if no address of the node is
-        /// configured.
-        pub host_names: Vec<String> = Vec::new(),
-        /// From `meta.properties` too: controllers that `yakt recover` excluded, with their directory ids.
-        pub left_behind: Vec<(BrokerId, Uuid)> = Vec::new(),
-        /// From the snapshot that the directory was formatted with: the voters that create the quorum.
-        pub initial_voters: Vec<Voter> = Vec::new(),
-        /// From `meta.properties` too: the addresses of the Kafka controllers from which this cluster was
-        /// migrated.
-        pub earlier_controllers: Vec<(String, u16)> = Vec::new(),
+        /// What the data directory says about this node.
+        pub identity: NodeIdentity = NodeIdentity::default(),
         /// `metadata.log.dir`, otherwise the first of `log.dirs`.
         pub metadata_log_dir: PathBuf = PathBuf::from("yakt-data"),
         /// `log.dirs`: all directories that `format` prepares. YAKt itself keeps its data in

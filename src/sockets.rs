@@ -14,6 +14,7 @@ use rustix::net::sockopt;
 use tokio::net::lookup_host;
 
 use crate::environment::{self, TcpListener, TcpSocket, TcpStream, bind_socket};
+use crate::settings::listeners::LOCALHOST;
 pub use stream::ConnectionStream;
 
 /// Connections that the kernel queues until they are accepted. With Kafka's 50, retransmits cost a second
@@ -122,9 +123,6 @@ fn set_user_timeout(socket: impl AsFd, time: Duration) -> io::Result<()> {
 fn set_user_timeout(_: impl AsFd, _: Duration) -> io::Result<()> {
     Ok(())
 }
-
-/// The name of the local machine on every machine.
-pub const LOCALHOST: &str = "localhost";
 
 /// The name by which other machines may reach this one if its listeners have no host: its host name, or
 /// `localhost` if that does not resolve. Kafka asks DNS for the canonical name

@@ -5,15 +5,13 @@ pub(crate) mod log_rate_limit;
 
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::{Instant, UNIX_EPOCH};
 
-use rand::rngs::{SmallRng, SysRng};
-use rand::{RngExt, SeedableRng, TryRng};
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use time::formatting::Formattable;
 
-use crate::environment;
 use crate::ids::{Millis, Uuid, directory};
 
 /// Monotonic time in microseconds since some moment before the process started. Deadlines and sessions use
@@ -38,36 +36,6 @@ pub trait Clock: Send + Sync {
     fn now(&self) -> Millis;
     /// Monotonic time, for deadlines.
     fn ticks(&self) -> Ticks;
-}
-
-/// The operating system's clocks.
-#[derive(Debug)]
-pub struct SystemClock {
-    origin: Instant,
-}
-
-impl SystemClock {
-    /// Ticks count from now on.
-    pub fn new() -> Self {
-        Self { origin: environment::monotonic_time() }
-    }
-}
-
-impl Default for SystemClock {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
-impl Clock for SystemClock {
-    fn now(&self) -> Millis {
-        environment::wall_clock_time()
-            .duration_since(UNIX_EPOCH)
-            .map_or(0, |since_epoch| since_epoch.as_millis() as Millis)
-    }
-    fn ticks(&self) -> Ticks {
-        Ticks((environment::monotonic_time() - self.origin).as_micros() as i64)
-    }
 }
 
 /// A clock that tests advance by hand.
@@ -98,13 +66,6 @@ impl Clock for ManualClock {
     }
 }
 
-/// Cryptographically secure random bytes from the operating system, for secrets and nonces.
-pub fn secure_random_bytes() -> [u8; 32] {
-    let mut bytes = [0; 32];
-    SysRng.try_fill_bytes(&mut bytes).expect("the operating system has random bytes");
-    bytes
-}
-
 /// Pseudo-random numbers from a seed. Decisions draw ids and placement from them, so a test with a fixed seed
 /// always gets the same records.
 #[derive(Debug)]
@@ -115,9 +76,9 @@ impl RandomSource {
     pub fn seeded(seed: u64) -> Self {
         Self(RefCell::new(SmallRng::seed_from_u64(seed)))
     }
-    /// A source seeded by the operating system.
-    pub fn from_entropy() -> Self {
-        Self(RefCell::new(environment::random_generator()))
+    /// A source that draws from this generator.
+    pub fn new(generator: SmallRng) -> Self {
+        Self(RefCell::new(generator))
     }
     /// A number from 0 to `upper_bound` - 1; 0 where `upper_bound` is 0.
     pub fn below(&self, upper_bound: usize) -> usize {

@@ -13,6 +13,7 @@ use crate::format::meta_properties::MetaProperties;
 use crate::ids::{BrokerId, Uuid, Voter};
 use crate::quorum;
 use crate::refusal::{self, Refusal};
+use crate::settings::NodeIdentity;
 use crate::settings::Settings;
 use kafka_protocol::messages::UnregisterControllerRequest;
 
@@ -103,7 +104,10 @@ pub(crate) fn request_to_add(settings: Settings) -> Result<AddRaftVoterRequest> 
         )
     })?;
     let MetaProperties { cluster_id, directory_id, .. } = owner;
-    quorum::request_to_add_node(&Settings { cluster_id, directory_id, ..settings })
+    quorum::request_to_add_node(&Settings {
+        identity: NodeIdentity { cluster_id, directory_id, ..settings.identity.clone() },
+        ..settings
+    })
 }
 
 /// Sends the change to the leader, unless it has been made. So it can be repeated after any failure.

@@ -37,9 +37,9 @@ impl WriteRequest for BrokerRegistrationRequest {
         &self,
         ctx: &DecisionContext<'_>,
     ) -> Result<Decision<BrokerRegistrationResponse>, Refusal> {
-        if !text_normalization::is_same(&self.cluster_id, &ctx.settings.cluster_id) {
+        if !text_normalization::is_same(&self.cluster_id, &ctx.settings.identity.cluster_id) {
             return Err(refusal::inconsistent_cluster_id(
-                &ctx.settings.cluster_id,
+                &ctx.settings.identity.cluster_id,
                 &self.cluster_id,
             ));
         }

@@ -60,7 +60,7 @@ impl ReadRequest for DescribeClusterRequest {
         DescribeClusterResponse::default()
             .with_unknown_tagged_fields(http.into_iter().chain(sessionless).collect())
             .with_endpoint_type(self.endpoint_type)
-            .with_cluster_id(view.settings.cluster_id.clone().into())
+            .with_cluster_id(view.settings.identity.cluster_id.clone().into())
             .with_controller_id(if is_listed { controller } else { NO_BROKER })
             .with_brokers(nodes.into_iter().map(|node| broker_row(node, view.version)).collect())
             .with_cluster_authorized_operations(operations)

@@ -168,7 +168,7 @@ fn response_without_topics(
         client_endpoints::controller_for_clients(view, reachable_brokers)
     };
     let response = MetadataResponse::default()
-        .with_cluster_id(Some(view.settings.cluster_id.clone().into()))
+        .with_cluster_id(Some(view.settings.identity.cluster_id.clone().into()))
         .with_controller_id(controller.as_ref().map_or(NO_BROKER, |node| node.id))
         .with_brokers(
             available_nodes(reachable_brokers, controller.as_ref()).map(broker_row).collect(),

@@ -13,10 +13,11 @@ use super::{block_on, print_line};
 use crate::admin::backup::backup_directory::{Backup, BackupDirectory};
 use crate::admin::backup::fetch_cluster_state::ClusterState;
 use crate::client::kafka_client::BootstrapControllers;
+use crate::clock::SystemClock;
 use crate::ids::Millis;
 use crate::input_grammar::parse_duration_ms;
 use crate::text_phrases::count_text;
-use crate::time_and_random::{Clock, SystemClock};
+use crate::time_and_random::Clock;
 
 /// The lowest priority, so that brokers and controllers on the same machine come first.
 const NICENESS: i32 = 19;

@@ -9,6 +9,7 @@ use crate::admin::inspect::MetadataSource;
 use crate::client::cluster_address::ClusterAddress;
 use crate::client::http_client::{HttpClient, WITHHELD_LOGIN_TEXT};
 use crate::client::kafka_client::BootstrapControllers;
+use crate::clock::SystemClock;
 use crate::format::directory_locks::lock_owner;
 use crate::http::OffsetOrTime;
 use crate::ids::{Millis, Offset};
@@ -16,7 +17,7 @@ use crate::input_grammar::{TypedTime, parse_time};
 use crate::settings::Settings;
 use crate::text_escaping::escape_line;
 use crate::text_normalization::trim;
-use crate::time_and_random::{Clock, SystemClock, utc};
+use crate::time_and_random::{Clock, utc};
 
 pub(super) enum HistorySource {
     /// A running node. Only HTTP tells who made a change.
@@ -129,8 +130,13 @@ pub(super) async fn node_http_client(
 ) -> Option<HttpClient> {
     let operator = operator_client(&settings.metadata_log_dir);
     let user = HttpClient::at(None, command_config, settings).ok();
-    let is_user_first =
-        command_config.is_some() && user.as_ref().is_some_and(|user| !user.withholds_login());
+    let is_withheld = user.as_ref().is_some_and(HttpClient::withholds_login);
+    if command_config.is_some() && is_withheld && operator.is_some() {
+        print_warning(&format!(
+            "the node is asked with the operator's token: {WITHHELD_LOGIN_TEXT}"
+        ));
+    }
+    let is_user_first = command_config.is_some() && !is_withheld;
     let clients = if is_user_first { [user, operator] } else { [operator, user] };
     for client in clients.into_iter().flatten() {
         if client.is_admitted().await {

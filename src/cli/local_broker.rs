@@ -54,7 +54,7 @@ pub(super) fn prepare_broker_config(
         .with_context(|| format!("cannot create {}", file.display()))?;
     // Kafka's own commands report a file that cannot be read.
     let meta = MetaProperties::read(&data).ok().flatten();
-    let is_foreign = meta.is_some_and(|meta| meta.cluster_id != settings.cluster_id);
+    let is_foreign = meta.is_some_and(|meta| meta.cluster_id != settings.identity.cluster_id);
     Ok(LocalBroker {
         properties_path: file,
         is_changed,
@@ -105,9 +105,13 @@ fn broker_config_text(settings: &Settings, servers: &str, data: &Path) -> anyhow
 mod tests {
     use super::*;
     use crate::ids::{BrokerId, Uuid};
+    use crate::settings::NodeIdentity;
 
     fn test_settings(cluster_id: &str) -> Settings {
-        Settings { cluster_id: cluster_id.to_owned(), ..Settings::default() }
+        Settings {
+            identity: NodeIdentity { cluster_id: cluster_id.to_owned(), ..NodeIdentity::default() },
+            ..Settings::default()
+        }
     }
 
     #[test]

@@ -15,12 +15,12 @@ use super::{block_on, print_line, print_to_stderr};
 use crate::admin::send_to_leader::send_operation;
 use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest};
 use crate::controller::maintenance_command::{CanStop, Demote};
+use crate::entropy::random_source;
 use crate::ids::BrokerId;
 use crate::rules::maintenance::demotion_report::{BrokerDemotion, DemotionReport};
 use crate::rules::maintenance::demotions::DemotionState;
 use crate::rules::maintenance::stop_check::{AffectedPartition, StopEffect, StopReport};
 use crate::text_phrases::{count_text, nodes_text};
-use crate::time_and_random::RandomSource;
 
 /// Exit status for a no, and for a wait that has reached its limit; 1 means that no controller answered.
 const EXIT_REFUSED: u8 = 2;
@@ -110,7 +110,7 @@ pub(super) fn run_demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
     let controllers = args.cluster.bootstrap_controllers()?;
     let action = match (args.cancel, args.if_can_stop) {
         (true, _) => MaintenanceAction::Cancel,
-        (_, true) => MaintenanceAction::DemoteIfCanStop(RandomSource::from_entropy().uuid()),
+        (_, true) => MaintenanceAction::DemoteIfCanStop(random_source().uuid()),
         _ => MaintenanceAction::Demote,
     };
     let is_dry_run = action == MaintenanceAction::Demote && !args.yes;

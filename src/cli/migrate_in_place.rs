@@ -37,7 +37,7 @@ enum Target {
 /// Returns when a controller may start. The exit status says which one.
 pub(super) fn migrate_in_place(args: &MigrateInPlaceArgs) -> anyhow::Result<ExitCode> {
     let mut settings = load_settings(args.node.path(), &[])?;
-    settings.cluster_id = text_normalization::trim(&args.cluster_id).to_owned();
+    settings.identity.cluster_id = text_normalization::trim(&args.cluster_id).to_owned();
     let target = match args.to {
         Target::Yakt => MigrationTarget::Yakt,
         Target::Kafka => MigrationTarget::Kafka,

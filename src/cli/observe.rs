@@ -11,7 +11,7 @@ use super::nonblocking_stderr::StderrLog;
 use super::run::{print_or_warn, run_and_shut_down, start_logging};
 use super::startup_banner::console_url;
 use super::status::format_observer_report;
-use super::{kafka_config_keys, worker_threads};
+use super::worker_threads;
 use crate::admin::inspect::observe::{
     ObserverDirectory, QuorumFollower, UNKNOWN_CLUSTER_ID, for_apache_controllers, inherited_keys,
 };
@@ -70,7 +70,7 @@ fn observer_settings(args: &ObserveArgs, controllers: &BootstrapControllers) -> 
         None,
         [],
         &keys.collect::<Vec<_>>(),
-        KafkaKeys(&kafka_config_keys()),
+        KafkaKeys(&crate::rules::config_keys::broker_key_names()),
         &read_kubernetes_secrets::read_object,
     )?;
     Ok(for_apache_controllers(settings))
@@ -92,7 +92,10 @@ async fn observe(
         tracing::info!("loading the history in {}", settings.metadata_log_dir.display());
     }
     let directory = ObserverDirectory::open(Arc::new(settings.clone()), cluster_id)?;
-    directory.cluster_id().unwrap_or(UNKNOWN_CLUSTER_ID).clone_into(&mut settings.cluster_id);
+    directory
+        .cluster_id()
+        .unwrap_or(UNKNOWN_CLUSTER_ID)
+        .clone_into(&mut settings.identity.cluster_id);
     let settings = Arc::new(settings);
     let mut follower =
         QuorumFollower::with_directory(controllers, directory).with_context(|| {
@@ -114,7 +117,7 @@ async fn observe(
         StartedNode { settings: &settings, kafka: &[], http: http.addresses(), voters: &[] };
     print_or_warn(&format!(
         "YAKt observes cluster {}, and changes nothing in it.\n  Console  {}\n  History  {}",
-        settings.cluster_id,
+        settings.identity.cluster_id,
         console_url(&started).as_deref().unwrap_or("off"),
         settings.metadata_log_dir.display()
     ));

@@ -18,15 +18,16 @@ use serde_json::Value;
 use super::cluster_args::ClusterArgs;
 use super::history_source::{node_http_client, print_warning};
 use super::status::status_text;
-use super::{block_on, environment_variables, kafka_config_keys, load_settings, print_line};
+use super::{block_on, environment_variables, load_settings, print_line};
 use crate::admin::inspect::format_without_secrets;
 use crate::build_info::RELEASE_AND_COMMIT;
 use crate::client::http_client::HttpClient;
+use crate::clock::SystemClock;
 use crate::format::meta_properties;
 use crate::settings::suggestions::KafkaKeys;
 use crate::settings::{Settings, read_unresolved};
 use crate::text_escaping::escape_lines;
-use crate::time_and_random::{Clock, SystemClock, utc};
+use crate::time_and_random::{Clock, utc};
 
 #[derive(Debug, Args)]
 pub(super) struct ReportArgs {
@@ -160,7 +161,7 @@ fn format_configuration(cluster: &ClusterArgs) -> Result<String> {
         cluster.addresses().is_none(),
         "name the properties file of a controller instead of an address"
     );
-    let (file, keys) = (cluster.file(), kafka_config_keys());
+    let (file, keys) = (cluster.file(), crate::rules::config_keys::broker_key_names());
     let properties = read_unresolved(file.as_deref(), environment_variables(), KafkaKeys(&keys))?;
     Ok(format_without_secrets(&properties))
 }

@@ -16,11 +16,12 @@ use crate::admin::backup::backup_directory::Backup;
 use crate::admin::backup::fetch_cluster_state::ClusterState;
 use crate::admin::backup::{DeletedTopics, RestorePlan, RestoreSelection};
 use crate::client::kafka_client::BootstrapControllers;
+use crate::clock::SystemClock;
 use crate::describe::{ChangeDescription, diff_states};
 use crate::format::meta_properties::date;
 use crate::image::{Image, TopicView};
 use crate::text_escaping::quote_shell_argument;
-use crate::time_and_random::{Clock, SystemClock};
+use crate::time_and_random::Clock;
 use plan_text::{format_list, format_plan, format_records_to_save};
 
 /// The changes that delete an object.

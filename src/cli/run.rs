@@ -15,6 +15,8 @@ use super::nonblocking_stderr::StderrLog;
 use super::startup_banner::{bootstrap_servers, format_banner};
 use super::{load_settings, local_broker, parse_format_options, print_line, worker_threads};
 use crate::admin::recovery::stopped_node;
+use crate::clock::SystemClock;
+use crate::entropy::random_source;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::Millis;
 use crate::node::{ProcessHooks, ServiceManager, StartedNode};
@@ -22,7 +24,7 @@ use crate::quorum::Quorum;
 use crate::settings::image_variables::{BITNAMI_CLUSTER_IDS, BITNAMI_PREFIX};
 use crate::settings::security_keys::SECURITY_KEYS;
 use crate::settings::{Settings, describe_controller, supported_keys};
-use crate::time_and_random::{Clock, RandomSource, SystemClock};
+use crate::time_and_random::{Clock, RandomSource};
 use crate::{format, node, text_normalization};
 
 /// The default log filter: YAKt's own messages, and warnings of the libraries. openraft warns at every
@@ -97,7 +99,7 @@ pub(super) fn run_node(args: &RunArgs, log: &StderrLog) -> anyhow::Result<()> {
     let cluster_id = cluster_id(args, file, &settings)?;
     let cluster_id = cluster_id.as_deref();
     let now = SystemClock::new().now();
-    let random = RandomSource::from_entropy();
+    let random = random_source();
     stopped_node::check_log_is_owned(&settings)?;
     if args.mounted.is_some() && MetaProperties::read(&settings.metadata_log_dir)?.is_none() {
         let options = std::env::var(FORMAT_OPTIONS).unwrap_or_default();
@@ -145,7 +147,7 @@ fn may_begin_cluster(settings: &Settings, directory: &format::OpenedDirectory) -
     let is_initial_voter = if settings.controller_quorum_voters.is_empty() {
         !directory.voters.is_empty()
     } else {
-        is_formatted_now || settings.is_formatted_by_administrator
+        is_formatted_now || settings.identity.is_formatted_by_administrator
     };
     is_initial_voter && !Quorum::has_log(&settings.metadata_log_dir)
 }
@@ -352,13 +354,7 @@ mod tests {
             ..Settings::default()
         };
         let format = |id, options| {
-            let result = format_storage_with_options(
-                &settings,
-                id,
-                options,
-                0,
-                &RandomSource::from_entropy(),
-            );
+            let result = format_storage_with_options(&settings, id, options, 0, &random_source());
             result.map_err(|error| format!("{error:#}"))
         };
         assert_eq!(format(None, " "), Ok(()));

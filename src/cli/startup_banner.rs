@@ -27,7 +27,7 @@ pub(super) fn format_banner(
         if texts.is_empty() { "off".to_owned() } else { texts.join(", ") }
     };
     let node = started_node.settings.node_id.0;
-    let cluster = &started_node.settings.cluster_id;
+    let cluster = &started_node.settings.identity.cluster_id;
     // Earlier versions kept the line break at the end of a variable as part of the id. Brokers need the same
     // id.
     let cluster = quote_shell_argument(cluster);
@@ -139,6 +139,7 @@ fn bootstrap_server(started_node: &StartedNode<'_>) -> String {
 mod tests {
     use super::*;
     use crate::ids::{BrokerId, Uuid, Voter};
+    use crate::settings::NodeIdentity;
     use crate::settings::Settings;
     use crate::settings::listeners::HttpListener;
 
@@ -203,7 +204,10 @@ mod tests {
 
     #[test]
     fn banner_names_bootstrap_servers_key() {
-        let settings = Settings { cluster_id: "abc".to_owned(), ..Settings::default() };
+        let settings = Settings {
+            identity: NodeIdentity { cluster_id: "abc".to_owned(), ..NodeIdentity::default() },
+            ..Settings::default()
+        };
         expect_test::expect![[r#"
             YAKt node 3000 of cluster abc is up.
               Kafka    127.0.0.1:9093
@@ -213,7 +217,10 @@ mod tests {
             A first broker needs controller.quorum.bootstrap.servers=127.0.0.1:9093 in its broker.properties (see "Connect brokers" in docs/install.md). Format it once:
               kafka-storage.sh format -t abc -c broker.properties --no-initial-controllers"#]]
         .assert_eq(&test_banner(&settings, "127.0.0.1:5012", None).replace(BUILD_LINE, ""));
-        let settings = Settings { cluster_id: "abc\n".to_owned(), ..Settings::default() };
+        let settings = Settings {
+            identity: NodeIdentity { cluster_id: "abc\n".to_owned(), ..NodeIdentity::default() },
+            ..Settings::default()
+        };
         let text = test_banner(&settings, "127.0.0.1:5012", None);
         assert!(
             text.ends_with("format -t $'abc\\n' -c broker.properties --no-initial-controllers"),

@@ -325,8 +325,10 @@ fn format_brokers(ClusterStatus { brokers, health, .. }: &ClusterStatus) -> Stri
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ids::ConfigResource;
     use crate::rules::health::NoteKind;
-    use crate::rules::health::assessment_tests::assess_three_brokers_down;
+    use crate::rules::health::{BrokerEvidence, HealthEvidence, NodeReport, assess};
+    use crate::rules::test_cluster::TestCluster;
 
     fn voter_status(id: i32, lag: i64, behind_ms: Option<i64>) -> VoterStatus {
         VoterStatus { id: BrokerId(id), address: Some(format!("c{id}:9093")), lag, behind_ms }
@@ -394,6 +396,35 @@ mod tests {
                 && text.contains("metadata writes"),
             "{text}"
         );
+    }
+
+    /// Broker 3 has crashed, and brokers 1 and 6 are silent. Brokers 3 and 6 are a whole rack.
+    fn assess_three_brokers_down() -> HealthAssessment {
+        let mut cluster = TestCluster::new()
+            .with_racks(&["a", "b", "c", "a", "b", "c"])
+            .with_topic("clickstream", &[&[1, 3, 6][..]; 12])
+            .with_topic("payments.authorized", &[&[1, 2, 3][..]; 12])
+            .with_config(ConfigResource::topic("payments.authorized"), "min.insync.replicas", "2")
+            .with_fenced_brokers(&[1, 3, 6]);
+        for index in 0..12 {
+            cluster = cluster
+                .with_partition_state("clickstream", index, &[], -1, &[1, 3, 6])
+                .with_partition_state("payments.authorized", index, &[2], 2, &[]);
+        }
+        let crashed = cluster.image.broker(BrokerId(3)).unwrap();
+        let (now, quorum) = (cluster.now, &cluster.quorum);
+        let running_brokers = cluster.image.brokers().filter(|broker| !broker.fenced);
+        assess(&HealthEvidence {
+            brokers: BrokerEvidence {
+                ended_processes: [(crashed.id, crashed.epoch)].into(),
+                heartbeat_times: running_brokers.map(|broker| (broker.id, now)).collect(),
+                receives_heartbeats: true,
+                ..BrokerEvidence::default()
+            },
+            reports: &[NodeReport { node_id: quorum.node_id, ..NodeReport::default() }],
+            leading_ms: 10_000,
+            ..HealthEvidence::of(cluster.decision_context(0).view, now, None)
+        })
     }
 
     #[test]

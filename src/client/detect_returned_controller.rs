@@ -20,14 +20,14 @@ pub async fn leader_at(
     epoch: Epoch,
 ) -> Result<Option<(BrokerId, Epoch)>> {
     let mut connection = ControllerConnection::open(security, server).await?;
-    if log_fetcher::fetch_cluster_id(&mut connection).await? != settings.cluster_id {
+    if log_fetcher::fetch_cluster_id(&mut connection).await? != settings.identity.cluster_id {
         return Ok(None);
     }
     let quorum = quorum_description::describe_quorum(&mut connection).await?;
     let leader = quorum.voters.iter().find(|voter| voter.id == quorum.leader);
     let leader = leader.map(|voter| (voter.id, voter.directory_id));
     // A quorum of one takes an epoch from the clock at each start, which may be later than the current one.
-    let is_excluded = leader.is_some_and(|leader| settings.left_behind.contains(&leader));
+    let is_excluded = leader.is_some_and(|leader| settings.identity.left_behind.contains(&leader));
     // A former leader of this quorum may not know yet that there is a new one. Its epoch is not so much
     // older.
     let is_earlier = quorum.epoch < epoch.saturating_sub(SKIPPED_EPOCHS / 2);

@@ -223,13 +223,13 @@ fn describe_addresses(request: &BrokerRegistrationRequest, host: &str, image: &I
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clock::SystemClock;
     use crate::controller::quorum_controller::RequestResult;
     use crate::records::{RegisterBrokerRecord, UnregisterBrokerRecord};
     use crate::refusal;
     use crate::rules::Caller;
     use crate::rules::authorize::AclResource;
     use crate::rules::test_cluster::TestCluster;
-    use crate::time_and_random::SystemClock;
     use kafka_protocol::messages::broker_registration_request::Listener;
 
     #[test]

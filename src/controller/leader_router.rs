@@ -135,7 +135,7 @@ impl LeaderRouter {
         }
         let body = forwarded_request_codec::encode_kafka_request(
             &kafka_request,
-            &self.settings.cluster_id,
+            &self.settings.identity.cluster_id,
         );
         let response = self.remote_leader.send(forwarded_request_codec::CALL_KEY, body);
         self.await_leader_response(request, response, forwarded_request_codec::decode_response)
@@ -204,7 +204,11 @@ impl LeaderRouter {
             (false, false) => Err(not_leader_refusal(&state)),
         };
         let body = precheck.and_then(|()| {
-            forwarded_request_codec::encode_change(&self.settings.cluster_id, caller, change)
+            forwarded_request_codec::encode_change(
+                &self.settings.identity.cluster_id,
+                caller,
+                change,
+            )
         });
         let key = forwarded_request_codec::CHANGE_KEY;
         match body {
@@ -228,7 +232,7 @@ impl LeaderRouter {
     pub fn ask_leader(&self, kafka_request: KafkaRequest) -> BoxedFuture<Option<ApiResult>> {
         let body = forwarded_request_codec::encode_kafka_request(
             &kafka_request,
-            &self.settings.cluster_id,
+            &self.settings.identity.cluster_id,
         );
         let response = match kafka_request.api {
             // The health of a large cluster can take long.
@@ -252,8 +256,10 @@ impl LeaderRouter {
 
     /// Sends a read to the leader if that is another node, and returns the body of its response.
     pub async fn ask_remote_leader(&self, kafka_request: &KafkaRequest) -> anyhow::Result<Bytes> {
-        let body =
-            forwarded_request_codec::encode_kafka_request(kafka_request, &self.settings.cluster_id);
+        let body = forwarded_request_codec::encode_kafka_request(
+            kafka_request,
+            &self.settings.identity.cluster_id,
+        );
         let response = self.remote_leader.send(forwarded_request_codec::CALL_KEY, body).await?;
         Ok(forwarded_request_codec::decode_response_body(response)?.1)
     }
@@ -263,8 +269,10 @@ impl LeaderRouter {
         &self,
         kafka_request: &KafkaRequest,
     ) -> anyhow::Result<Bytes> {
-        let body =
-            forwarded_request_codec::encode_kafka_request(kafka_request, &self.settings.cluster_id);
+        let body = forwarded_request_codec::encode_kafka_request(
+            kafka_request,
+            &self.settings.identity.cluster_id,
+        );
         Ok(forwarded_request_codec::decode_response_body(self.send_slow_read(body).await?)?.1)
     }
 
@@ -293,7 +301,7 @@ impl LeaderRouter {
         body: &[u8],
         sender: Option<Caller>,
     ) -> Option<Bytes> {
-        let cluster_id = &self.settings.cluster_id;
+        let cluster_id = &self.settings.identity.cluster_id;
         let choose_caller = |named_caller: Caller| {
             let caller =
                 sender.clone().or_else(|| named_caller.without_loopback_trust(&self.settings));

@@ -49,6 +49,7 @@ use crate::controller::batch_accumulator::BatchAccumulator;
 use crate::controller::refusal_log::RefusalLog;
 use crate::controller::task_schedule::TaskSchedule;
 use crate::controller::{QuorumEvent, RecordOrigin};
+use crate::entropy::random_source;
 use crate::ids::{BrokerId, Epoch, QuorumView};
 use crate::image::Image;
 use crate::observations::broker_files::BrokerFileReports;
@@ -343,7 +344,7 @@ impl ActiveController<'_> {
             settings: &self.node.settings,
             broker_files: &self.node.broker_files,
             version,
-            random: RandomSource::from_entropy,
+            random: random_source,
         };
         DecisionContext {
             view,

@@ -1,9 +1,9 @@
 //! What rules need to answer a read from the published state.
 
+use crate::entropy::random_source;
 use crate::feed::PublishedState;
 use crate::rules::{Caller, ReadContext};
 use crate::settings::Settings;
-use crate::time_and_random::RandomSource;
 
 /// The context for reads of this caller in this request version.
 pub fn view<'a>(
@@ -13,6 +13,6 @@ pub fn view<'a>(
     version: i16,
 ) -> ReadContext<'a> {
     let PublishedState { image, quorum, broker_files, .. } = published_state;
-    let random = RandomSource::from_entropy;
+    let random = random_source;
     ReadContext { image, quorum, caller, settings, broker_files, version, random }
 }

@@ -155,8 +155,8 @@ impl VoterRequests<'_> {
 
     fn check_cluster_id(&self, requested_id: Option<&str>) -> Result<(), Refusal> {
         match requested_id {
-            Some(id) if !text_normalization::is_same(id, &self.settings.cluster_id) => {
-                Err(refusal::inconsistent_cluster_id(&self.settings.cluster_id, id))
+            Some(id) if !text_normalization::is_same(id, &self.settings.identity.cluster_id) => {
+                Err(refusal::inconsistent_cluster_id(&self.settings.identity.cluster_id, id))
             }
             _ => Ok(()),
         }

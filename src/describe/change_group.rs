@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ChangeDescription;
-use super::partition_changes::NO_LEADER;
 use super::stored_state::ChangeAuthor;
 use crate::rules::stored_features::StoredFeature;
 use crate::text_phrases::count_text;
+
+/// What stands in place of a leader where there is none.
+pub(super) const NO_LEADER: &str = "no broker";
 
 /// Up to this many partitions are listed one by one.
 const LISTED_PARTITIONS_MAX: usize = 8;

@@ -4,12 +4,11 @@ use std::fmt::Write;
 
 use super::ChangeDescriber;
 use super::change_group::ChangeGroup;
+use super::change_group::NO_LEADER;
 use crate::ids::{BrokerId, NO_BROKER};
 use crate::image::Partition;
 use crate::records::PartitionChangeRecord;
 
-/// What stands in place of a leader where there is none.
-pub(super) const NO_LEADER: &str = "no broker";
 /// The record's value for "no change".
 const SAME_LEADER: i32 = -2;
 

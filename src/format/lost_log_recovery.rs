@@ -50,8 +50,8 @@ pub fn check_lost_log(
         );
         meta = renew_directory_id(directory, random.uuid(), now)?;
     }
-    settings.directory_id = meta.directory_id;
-    settings.log_was_lost = meta.log == LogPresence::Lost;
+    settings.identity.directory_id = meta.directory_id;
+    settings.identity.log_was_lost = meta.log == LogPresence::Lost;
     Ok(())
 }
 
@@ -104,7 +104,7 @@ mod tests {
             let mut settings = settings();
             let opened_directory =
                 open(&mut settings, None, None, NOW, &RandomSource::seeded(seed)).expect("open");
-            let old_directory_id = settings.directory_id;
+            let old_directory_id = settings.identity.directory_id;
             let result = check_lost_log(
                 &mut settings,
                 &opened_directory,
@@ -118,12 +118,15 @@ mod tests {
         };
         // The first start has no log either, but did not lose one.
         let (old_directory_id, first_start) = start(false, 2)?;
-        assert_eq!((first_start.directory_id, first_start.log_was_lost), (old_directory_id, false));
+        assert_eq!(
+            (first_start.identity.directory_id, first_start.identity.log_was_lost),
+            (old_directory_id, false)
+        );
         let (_, second_start) = start(has_log, 3)?;
         // Further starts do not change the result.
         let (_, third_start) = start(true, 4)?;
-        assert_eq!(third_start.directory_id, second_start.directory_id);
-        assert_eq!(third_start.log_was_lost, second_start.log_was_lost);
+        assert_eq!(third_start.identity.directory_id, second_start.identity.directory_id);
+        assert_eq!(third_start.identity.log_was_lost, second_start.identity.log_was_lost);
         Ok((old_directory_id, second_start))
     }
 
@@ -140,11 +143,14 @@ mod tests {
             let format_options = test_options(controllers);
             let (old_directory_id, with_log) =
                 restart_node(lines, &format_options, true).expect("it starts");
-            assert_eq!((with_log.directory_id, with_log.log_was_lost), (old_directory_id, false));
+            assert_eq!(
+                (with_log.identity.directory_id, with_log.identity.log_was_lost),
+                (old_directory_id, false)
+            );
             let (old_directory_id, without_log) =
                 restart_node(lines, &format_options, false).expect("it starts");
-            assert_ne!(without_log.directory_id, old_directory_id);
-            assert!(without_log.log_was_lost);
+            assert_ne!(without_log.identity.directory_id, old_directory_id);
+            assert!(without_log.identity.log_was_lost);
         }
     }
 

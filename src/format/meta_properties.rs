@@ -318,4 +318,13 @@ mod tests {
             "node.id=x is not a number: invalid digit found in string",
         );
     }
+
+    #[test]
+    fn printed_times_parse_back() {
+        let time = 1_798_266_240_000;
+        for text in [date(time), compact(time)] {
+            let parsed = crate::input_grammar::parse_time(&text, 0, 60).map(|parsed| parsed.time);
+            assert_eq!(parsed, Ok(time), "{text}");
+        }
+    }
 }

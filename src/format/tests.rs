@@ -161,8 +161,8 @@ fn first_start_formats_directories() {
         ),
         (6, 1, 2)
     );
-    assert_eq!(opened_directory.voters[0].directory_id, first_settings.directory_id);
-    assert!(first_settings.cluster_is_new);
+    assert_eq!(opened_directory.voters[0].directory_id, first_settings.identity.directory_id);
+    assert!(first_settings.identity.cluster_is_new);
 
     let error =
         open(&mut test_settings(root.path(), ""), None, None, NOW, &RandomSource::seeded(2))
@@ -173,17 +173,17 @@ fn first_start_formats_directories() {
     let mut second_settings = test_settings(root.path(), "");
     let opened_directory = open(
         &mut second_settings,
-        Some(&first_settings.cluster_id),
+        Some(&first_settings.identity.cluster_id),
         None,
         NOW,
         &RandomSource::seeded(3),
     )
     .expect("open");
     assert_eq!(opened_directory.lines, Vec::<String>::new());
-    assert!(!second_settings.cluster_is_new);
+    assert!(!second_settings.identity.cluster_is_new);
     assert_eq!(
-        (second_settings.cluster_id, second_settings.directory_id),
-        (first_settings.cluster_id, first_settings.directory_id)
+        (second_settings.identity.cluster_id, second_settings.identity.directory_id),
+        (first_settings.identity.cluster_id, first_settings.identity.directory_id)
     );
     drop(opened_directory);
 
@@ -204,7 +204,7 @@ fn previous_host_names_are_persisted() {
     let start = |extra_lines: &str| {
         let mut settings = test_settings(root.path(), extra_lines);
         open(&mut settings, None, None, NOW, &RandomSource::seeded(1)).expect("open");
-        settings.host_names
+        settings.identity.host_names
     };
     assert_eq!(start("listeners=CONTROLLER://127.0.0.1:9093"), Vec::<String>::new());
     let wildcard = "listeners=CONTROLLER://:9093";
@@ -231,7 +231,10 @@ fn several_voters_need_one_cluster_id() {
     assert!(error.to_string().ends_with(&format!("--cluster-id {generated_id}")), "{error}");
     let mut with_id = test_settings(root.path(), voters);
     open(&mut with_id, Some("abc"), None, NOW, &RandomSource::seeded(1)).expect("open");
-    assert_eq!((with_id.cluster_id.as_str(), with_id.cluster_is_new), ("abc", false));
+    assert_eq!(
+        (with_id.identity.cluster_id.as_str(), with_id.identity.cluster_is_new),
+        ("abc", false)
+    );
 }
 
 #[test]

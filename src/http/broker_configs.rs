@@ -1,22 +1,17 @@
 //! The configuration that brokers apply, as far as this node knows it.
 //!
 //! Dynamic configurations are in the metadata, but the file of a broker is not. So this node sends DescribeConfigs to each
-//! broker when a request needs its values ([`file_cache`]). Without a response, a value that depends on the file is
+//! broker when a request needs its values (`client/broker_files.rs`). Without a response, a value that depends on the file is
 //! unknown. The HTTP API then gives the reason, and no value.
 
-mod broker_file;
-mod file_cache;
-
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use serde::Serialize;
 use utoipa::ToSchema;
 
-pub(crate) use broker_file::BrokerFile;
-pub(crate) use file_cache::{BrokerFileCache, NO_RESPONSE_YET};
-
 use crate::api::describe_configs::{configs_applied_by_brokers, effective_layers};
+use crate::client::broker_files::{BrokerFile, BrokerFileCache, BrokerFiles};
+use crate::http::history::state_at::RequestedState;
 use crate::ids::{BrokerId, ConfigResource};
 use crate::image::Image;
 use crate::rules::ReadContext;
@@ -24,8 +19,12 @@ use crate::rules::config_keys::{self, ConfigKey};
 use crate::rules::configs::values::canonical;
 use crate::rules::configs::{ConfigLayers, ConfigSource, MIN_INSYNC_REPLICAS, overrides};
 
-/// The file of each broker, or the reason why it is unknown.
-pub(crate) type BrokerFiles = BTreeMap<BrokerId, Result<Arc<BrokerFile>, String>>;
+impl BrokerFileCache {
+    /// The files of the brokers that are unfenced in the requested state.
+    pub(crate) async fn unfenced_files(&self, state: &RequestedState) -> BrokerFiles {
+        self.broker_files(state.image(), &state.latest_state.image, |broker| !broker.fenced).await
+    }
+}
 
 /// Why there is no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ToSchema)]

@@ -37,14 +37,13 @@ use super::open_connections::{OpenConnections, SHORT_CONNECTIONS_MAX, ShortConne
 use super::paced_body::{PacedBody, UnsentBytes};
 use super::turn_queue::{NextRequestTurn, TurnQueue};
 use crate::environment::{TcpListener, TcpStream};
+use crate::http::open_connections::CONNECTIONS_MAX;
 use crate::metrics::Gauge;
 use crate::security::ListenerSecurity;
 use crate::settings::listeners::HttpListener;
 use crate::sockets::open_files::{ClientFiles, OpenFileBudget};
 use crate::sockets::{self, ConnectionStream};
 
-/// Maximum number of connections of a listener.
-pub const CONNECTIONS_MAX: usize = 16_384;
 /// Most headers of a request; more are answered 431.
 pub const HEADERS_MAX: usize = 64;
 /// Most bytes of a request's head; more are answered 431.

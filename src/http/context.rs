@@ -144,7 +144,7 @@ impl HttpContext {
     pub(super) fn check_observer(&self, writes: bool) -> Result<(), Refusal> {
         let state = self.current_state();
         match &state.divergence {
-            _ if state.quorum.node_id >= 0 => Ok(()),
+            _ if !state.quorum.observes_apache() => Ok(()),
             _ if writes => Err(write_refusal()),
             Some(age) => Err(Refusal::new(ResponseError::NotController, format!("{age}."))),
             None => Ok(()),
@@ -199,7 +199,7 @@ impl HttpContext {
         client: &HttpCaller,
         permissions: ClusterPermissions,
     ) -> Result<(), HttpError> {
-        super::legacy::endpoints::check_may_write(client)?;
+        client.check_may_write()?;
         let state = self.current_state();
         Ok(check_cluster_permissions(&client.read_context(&state, &self.settings), permissions)?)
     }
@@ -271,7 +271,7 @@ impl HttpContext {
     /// The directory id that this node has now.
     pub(super) fn own_directory_id(&self) -> Uuid {
         let renewed_id = lock(&self.health.observations().quorum).renewed_directory_id;
-        renewed_id.unwrap_or(self.settings.directory_id)
+        renewed_id.unwrap_or(self.settings.identity.directory_id)
     }
 
     /// The status of this node among the committed voters that it has applied.

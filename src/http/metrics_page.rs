@@ -106,7 +106,7 @@ fn add_controller_metrics(
         && image.features().kraft_version() >= 1;
     let gauges = [
         // An observer has the view of the leader, and the node id -1.
-        ("ActiveControllerCount", f64::from(u8::from(quorum.active && quorum.node_id >= 0))),
+        ("ActiveControllerCount", f64::from(u8::from(quorum.active && !quorum.observes_apache()))),
         ("ActiveBrokerCount", count(|broker| !broker.fenced)),
         ("FencedBrokerCount", count(|broker| broker.fenced)),
         ("ControlledShutdownBrokerCount", count(|broker| broker.in_controlled_shutdown)),

@@ -14,8 +14,10 @@ use tokio::task::{self, AbortHandle};
 use tokio::time::Instant;
 
 use super::connection_activity::{ConnectionActivity, SILENCE_MAX};
-use super::connections::CONNECTIONS_MAX;
 use crate::locks::lock;
+
+/// Maximum number of connections of a listener.
+pub(super) const CONNECTIONS_MAX: usize = 16_384;
 
 /// Most short connections of a listener. A small share has a quarter of them.
 pub(super) const SHORT_CONNECTIONS_MAX: usize = 64;

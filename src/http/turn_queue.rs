@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Wake, Waker, ready};
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::connections::CONNECTIONS_MAX;
+use super::open_connections::CONNECTIONS_MAX;
 use crate::environment::spawn;
 use crate::locks::lock;
 

@@ -273,7 +273,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::format::meta_properties;
     use crate::time_and_random::utc;
 
     /// Saturday, 2026-12-26T06:24:00Z.
@@ -418,7 +417,7 @@ mod tests {
         #[test]
         fn printed_times_parse_back(seconds in UNIX_SECONDS_MIN..4 * UNIX_SECONDS_MIN) {
             let time = seconds * 1_000;
-            for text in [utc(time), meta_properties::date(time), meta_properties::compact(time), time.to_string()] {
+            for text in [utc(time), time.to_string()] {
                 prop_assert_eq!(parse_time(&text, NOW, 60).map(|parsed_time| parsed_time.time), Ok(time), "{}", text);
             }
         }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use crate::client::broker_files::{BrokerFileCache, NO_RESPONSE_YET};
 use crate::feed::PublishedState;
-use crate::http::broker_configs::{BrokerFileCache, NO_RESPONSE_YET};
 use crate::image::{BrokerRegistration, Image};
 use crate::observations::broker_files::{BrokerFileReports, ReportedFile, ReportedFiles};
 use crate::rules::maintenance::min_isr_lookup::depends_on_broker_files;

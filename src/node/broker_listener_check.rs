@@ -15,15 +15,15 @@ use futures::future::join_all;
 
 use super::host_addresses::{HostAddresses, resolve_hosts};
 use super::quorum_at_address::{FoundQuorum, find_quorum_at};
-use crate::http::broker_configs::BrokerFileCache;
+use crate::client::broker_files::BrokerFileCache;
 use crate::ids::{BrokerId, Endpoint, Voter, is_loopback};
 use crate::image::Image;
 use crate::input_grammar::{TypedAddress, parse_addresses};
 use crate::quorum::{BROKER_REPAIR_SECTION, configured_voter_endpoints};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
+use crate::settings::listeners::LOCALHOST;
 use crate::settings::listeners::join;
-use crate::sockets::LOCALHOST;
 use crate::text_escaping::escape_line;
 use crate::text_phrases::{NAMED_MAX, first_few, nodes_text};
 

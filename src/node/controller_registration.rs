@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use crate::api::erase;
 use crate::controller::leader_router::{KafkaRequest, LeaderRouter};
+use crate::entropy::random_source;
 use crate::features::{FEATURES, gate};
 use crate::feed::PublishedState;
 use crate::ids::{ApiKey, BrokerId, Endpoint};
@@ -21,7 +22,6 @@ use crate::rules::Caller;
 use crate::rules::leader_eligibility::metadata_version;
 use crate::rules::stored_features::CONTROLLER_FEATURES;
 use crate::settings::{Settings, listeners};
-use crate::time_and_random::RandomSource;
 
 /// The only version of ControllerRegistration.
 const VERSION: i16 = 0;
@@ -107,7 +107,7 @@ fn registration_request(
         .map(|name| Feature::default().with_name(name.into()).with_max_supported_version(1));
     ControllerRegistrationRequest::default()
         .with_controller_id(settings.node_id.0)
-        .with_incarnation_id(RandomSource::from_entropy().uuid())
+        .with_incarnation_id(random_source().uuid())
         .with_listeners(listeners.collect())
         .with_features(features.chain(yakt_features).collect())
 }

@@ -11,8 +11,8 @@ use tokio::time::sleep;
 
 use crate::api::describe_configs::configs_applied_by_brokers;
 use crate::client::broker_client::BrokerConnector;
+use crate::client::broker_files::BrokerFiles;
 use crate::feed::PublishedState;
-use crate::http::broker_configs::BrokerFiles;
 use crate::ids::{BrokerId, ConfigResource};
 use crate::image::Image;
 use crate::observations::NodeObservations;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use super::BrokerFileCache;
 use super::broker_files::collect_broker_files;
 use super::broker_sizes::LogDirsClient;
+use crate::client::broker_files::BrokerFileCache;
 use crate::controller::BoxedFuture;
 use crate::controller::cluster_health_monitor::HealthMonitor;
 use crate::controller::leader_router::LeaderRouter;
@@ -56,7 +56,7 @@ pub(crate) async fn start_observer_http(
     let feed = FetchServer::new(
         published.clone(),
         Arc::clone(&clock),
-        &settings.cluster_id,
+        &settings.identity.cluster_id,
         settings.controller_quorum_fetch_timeout_ms,
     );
     let health = Arc::new(HealthMonitor::new(

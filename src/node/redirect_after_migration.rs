@@ -46,7 +46,7 @@ pub(super) async fn redirect_brokers(
             let successors = state.image.features().voters();
             end_quorum_epoch::end_epoch(
                 &security,
-                &settings.cluster_id,
+                &settings.identity.cluster_id,
                 leader_and_epoch,
                 successors,
             )

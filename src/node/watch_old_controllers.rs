@@ -29,11 +29,11 @@ pub(super) async fn watch_old_controllers(
     state_receiver: watch::Receiver<Arc<PublishedState>>,
     observations: Arc<NodeObservations>,
 ) {
-    let is_recovered = !settings.left_behind.is_empty();
+    let is_recovered = !settings.identity.left_behind.is_empty();
     let addresses = if is_recovered {
         addresses_before_recovery(&settings, &security)
     } else {
-        &settings.earlier_controllers
+        &settings.identity.earlier_controllers
     };
     if addresses.is_empty() {
         return;

@@ -23,6 +23,7 @@ use super::*;
 use crate::feed::PublishedState;
 use crate::image::Image;
 use crate::rules::test_cluster::TestCluster;
+use crate::settings::NodeIdentity;
 use crate::time_and_random::ManualClock;
 
 const ENTRIES: u64 = 60;
@@ -205,8 +206,8 @@ async fn accept_loss_is_allowed_only_in_single_node_quorum() {
         let directory = tempfile::tempdir().unwrap();
         let member = Member { directory_id: Uuid::from_u128(7), endpoints: Vec::new() };
         let settings = Settings {
+            identity: NodeIdentity { directory_id: member.directory_id, ..NodeIdentity::default() },
             node_id: BrokerId(1),
-            directory_id: member.directory_id,
             metadata_log_dir: directory.path().to_owned(),
             ..Settings::default()
         };

@@ -31,7 +31,7 @@ fn entries_to_keep(settings: &Settings) -> u64 {
 pub(super) fn raft_config(settings: &Settings) -> Result<openraft::Config> {
     let vote_ms_max = VOTE_RESPONSE_MS_MAX.max(2 * settings.raft_election_max_ms);
     let config = openraft::Config {
-        cluster_name: settings.cluster_id.clone(),
+        cluster_name: settings.identity.cluster_id.clone(),
         heartbeat_interval: HEARTBEAT_RESPONSE_MS_MAX.max(settings.raft_election_max_ms),
         election_timeout_min: vote_ms_max,
         election_timeout_max: vote_ms_max + vote_ms_max / 2,

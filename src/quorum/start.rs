@@ -208,8 +208,8 @@ impl RaftEnvironment {
             Leadership::new(node_id, Arc::clone(&clock), publisher.clone(), event_sender.clone());
         let (store, snapshots) = open_store(&settings, &clock, &publisher, &fault_handler).await?;
         let identities = PeerIdentities::with_clock(
-            settings.cluster_id.clone(),
-            ReplicaKey { node_id, directory_id: settings.directory_id },
+            settings.identity.cluster_id.clone(),
+            ReplicaKey { node_id, directory_id: settings.identity.directory_id },
             security,
             configured_addresses::configured_members(&settings),
             FormerAddresses::load(&settings),
@@ -217,10 +217,14 @@ impl RaftEnvironment {
         );
         let hard_states_file =
             PeerHardStatesFile::load(&settings.metadata_log_dir, identities.clone());
-        let is_formatted = settings.is_formatted_by_administrator;
+        let is_formatted = settings.identity.is_formatted_by_administrator;
         identities.divergence().set_local_log(publisher.clone(), node_id, is_formatted);
         identities.excluded_directories().extend(
-            settings.left_behind.iter().map(|(id, directory)| (raft_node_id(*id), *directory)),
+            settings
+                .identity
+                .left_behind
+                .iter()
+                .map(|(id, directory)| (raft_node_id(*id), *directory)),
         );
         let history =
             StoredLogHistory::new(store.entries_keyspace.clone(), snapshots.retained_states());
@@ -278,7 +282,7 @@ impl RaftEnvironment {
         self.identities.set_membership(&newest);
         let ReplicaKey { node_id: node, directory_id: directory } = self.identities.local_key();
         let owners = self.identities.membership().directory_owners(directory);
-        let is_formatted_with_this_id = (self.settings.initial_voters.iter())
+        let is_formatted_with_this_id = (self.settings.identity.initial_voters.iter())
             .any(|voter| (voter.id, voter.directory_id) == (self.settings.node_id, directory));
         let is_own = owners.contains(&node) || is_formatted_with_this_id;
         if let Some(owner) = owners.first().filter(|_| !is_own) {

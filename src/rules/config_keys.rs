@@ -362,6 +362,11 @@ impl ConfigKey {
     }
 }
 
+/// The names of all keys that a file of Kafka can have.
+pub fn broker_key_names() -> Vec<&'static str> {
+    BROKER.iter().map(|key| key.name).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -113,11 +113,6 @@ pub struct HealthProblem {
     pub objects: Vec<String>,
 }
 
-/// Whether this is the view of `yakt observe`, which is not a member of the quorum.
-fn is_observer(view: &ReadContext<'_>) -> bool {
-    view.quorum.node_id < 0
-}
-
 impl HealthAssessment {
     /// `healthy`, or the severity of the worst problem: `warning` or `critical`.
     pub fn status(&self) -> &'static str {

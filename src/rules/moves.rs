@@ -36,6 +36,7 @@ mod stalled_copies;
 mod refused_copies;
 pub mod round;
 pub mod throttles;
+pub mod removal;
 pub mod other_tools;
 pub mod report;
 mod progress;
@@ -60,17 +61,14 @@ mod unknown_minimum_tests;
 
 use std::collections::BTreeMap;
 
-use crate::ids::{BrokerId, ConfigResource, Millis, PartitionIndex, TopicId};
+use crate::ids::{BrokerId, ConfigResource, Millis, PartitionKey};
 use crate::image::{Image, PartitionView};
 use crate::records::{ConfigRecord, Record};
 use crate::rules::ReadContext;
-use crate::rules::stored_features::{StoredState, config_record};
 
 use intent::MoveIntent;
+use removal::removal_records;
 use sizes::ReplicaSizes;
-
-/// A partition: the id of its topic, and its index.
-pub type PartitionKey = (TopicId, PartitionIndex);
 
 /// The input of planning and scheduling.
 #[derive(Clone, Copy)]
@@ -96,30 +94,6 @@ impl MoveContext<'_> {
                 !broker.is_active() && self.now - broker.stamp.time >= timeout_ms
             })
     }
-}
-
-/// The records that end all of this: they delete the intent, the throttles and the summary of the last operation. Running
-/// reassignments continue.
-pub fn removal_records(image: &Image) -> Vec<Record> {
-    let mut records = cancellation_records(image);
-    records.extend(StoredState::of(image).change(intent::LAST_OPERATION, None));
-    records
-}
-
-/// Whether [`removal_records`] would end an operation.
-pub fn has_operation(image: &Image) -> bool {
-    !cancellation_records(image).is_empty()
-}
-
-fn cancellation_records(image: &Image) -> Vec<Record> {
-    let mut lists = throttles::ThrottleLists::new(image);
-    for (topic, index) in throttles::marked_partitions(image) {
-        lists.release(topic, index);
-    }
-    let mut records = lists.records();
-    records.extend(throttles::restore_rate_records(image));
-    records.extend(MoveIntent::default().records(image));
-    records
 }
 
 /// The configurations of an image as they are after [`removal_records`]. A restore from a backup uses them, so that it
@@ -169,15 +143,4 @@ fn partition_key(partition: PartitionView<'_>) -> PartitionKey {
 /// `orders-3`.
 fn partition_name(partition: PartitionView<'_>) -> String {
     format!("{}-{}", partition.topic_name(), partition.index())
-}
-
-/// The record that sets or deletes a key, unless the key has this value already.
-fn config_change(
-    image: &Image,
-    resource: &ConfigResource,
-    key: &str,
-    value: Option<String>,
-) -> Option<Record> {
-    (image.config_value(resource, key) != value.as_deref())
-        .then(|| config_record(resource, key, value))
 }

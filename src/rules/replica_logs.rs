@@ -22,7 +22,7 @@ use self::isr_history::IsrHistory;
 pub(crate) use self::packed_queries::PackedQueries;
 pub(crate) use self::replica_log::ReplicaLog;
 use super::leader_eligibility::is_online;
-use crate::ids::{BrokerEpoch, BrokerId, Epoch, PartitionIndex, TopicId};
+use crate::ids::{BrokerEpoch, BrokerId, Epoch, PartitionIndex, PartitionKey, TopicId};
 use crate::image::{Image, PartitionView};
 use crate::time_and_random::Ticks;
 
@@ -31,8 +31,6 @@ use crate::time_and_random::Ticks;
 pub(crate) const ANSWER_WAIT_MS: i64 = 25_000;
 /// Most partitions in one request to a broker.
 const PARTITIONS_PER_REQUEST_MAX: usize = 5_000;
-
-type PartitionKey = (TopicId, PartitionIndex);
 
 /// A partition whose log a broker is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -189,7 +189,7 @@ impl<'a> StoredState<'a> {
         };
         let keys = self.entries(KEY_PREFIX).into_keys().filter(ends);
         let mut records: Vec<_> = keys.filter_map(|key| self.change(key, None)).collect();
-        let mut throttle_records = moves::removal_records(self.image);
+        let mut throttle_records = moves::removal::removal_records(self.image);
         throttle_records.retain(|record| !records.contains(record));
         records.append(&mut throttle_records);
         records
@@ -215,4 +215,15 @@ pub(crate) fn is_relocation(records: &[Record]) -> bool {
 pub(crate) fn config_record(resource: &ConfigResource, key: &str, value: Option<String>) -> Record {
     let (resource_type, resource_name) = (resource.kind as i8, resource.name.clone());
     ConfigRecord { resource_type, resource_name, name: key.to_owned(), value }.into()
+}
+
+/// The record that sets or deletes a key, unless the key has this value already.
+pub(crate) fn config_change(
+    image: &Image,
+    resource: &ConfigResource,
+    key: &str,
+    value: Option<String>,
+) -> Option<Record> {
+    (image.config_value(resource, key) != value.as_deref())
+        .then(|| config_record(resource, key, value))
 }

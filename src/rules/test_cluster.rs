@@ -18,6 +18,7 @@ use crate::rules::{
     Caller, Decision, DecisionContext, LeaderSoftState, ReadContext, SoftStateChange,
     activation_records, broker_changes,
 };
+use crate::settings::NodeIdentity;
 use crate::settings::Settings;
 use crate::time_and_random::{RandomSource, Ticks};
 
@@ -58,7 +59,10 @@ impl TestCluster {
             soft_state: LeaderSoftState::default(),
             broker_files: BrokerFileReports::default(),
             settings: Settings {
-                cluster_id: CLUSTER_ID.to_owned(),
+                identity: NodeIdentity {
+                    cluster_id: CLUSTER_ID.to_owned(),
+                    ..NodeIdentity::default()
+                },
                 node_id: NODE,
                 ..Settings::default()
             },

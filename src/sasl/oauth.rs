@@ -108,7 +108,7 @@ pub(super) fn verify_message(
         return Err(LoginRejection::authzid_mismatch(&user));
     }
     let is_same_user =
-        signing_keys.own_claims().is_some_and(|claims| oauth.user_name(&claims) == Some(&user));
+        signing_keys.own_claims().is_some_and(|claims| user_name(&oauth, &claims) == Some(&user));
     let role = if is_same_user { LoginRole::SameUser } else { LoginRole::User };
     Ok(VerifiedProof { expiry_ms: Some(expiry_ms), ..VerifiedProof::for_user(&user, role) })
 }
@@ -156,9 +156,9 @@ impl Claims {
                 return Err(format!("has no text in {name}"));
             }
         }
-        config.check_issuer_and_audience(claims)?;
-        config.check_scope(claims)?;
-        let user = config.user_name(claims);
+        check_issuer_and_audience(&config, claims)?;
+        check_scope(&config, claims)?;
+        let user = user_name(&config, claims);
         let user =
             user.ok_or_else(|| format!("has no user in its claim {}", config.sub_claim_name))?;
         Ok(Self { user: user.to_owned(), expiry_ms })
@@ -175,66 +175,57 @@ fn trim_like_java(text: &str) -> &str {
     text.trim_matches(|ch| ch <= ' ')
 }
 
-impl OauthKeys {
-    /// The user of the token.
-    fn user_name<'a>(&self, claims: &'a Map<String, Value>) -> Option<&'a str> {
-        let user = claims.get(&self.sub_claim_name).and_then(Value::as_str).map(trim_like_java);
-        user.filter(|user| !user.is_empty())
-    }
-
-    /// Checks issuer and audience.
-    fn check_issuer_and_audience(&self, claims: &Map<String, Value>) -> Result<(), String> {
-        let issuer = claims.get("iss").and_then(Value::as_str);
-        if self.expected_issuer.is_some() && issuer != self.expected_issuer.as_deref() {
-            return Err(format!(
-                "has the issuer {}, not the expected.issuer",
-                claim_for_log(issuer)
-            ));
-        }
-        if self.expected_audience.is_empty() {
-            return Ok(());
-        }
-        let audience = match non_null_claim(claims, "aud") {
-            None => Some(Vec::new()),
-            Some(Value::String(value)) => Some(vec![value.as_str()]),
-            Some(Value::Array(values)) => values.iter().map(Value::as_str).collect(),
-            Some(_) => None,
-        };
-        let audience = audience.ok_or("has an invalid aud")?;
-        if audience
-            .iter()
-            .any(|name| self.expected_audience.iter().any(|expected| expected == name))
-        {
-            return Ok(());
-        }
-        let names =
-            claim_for_log(Some(audience.join(", ")).as_deref().filter(|text| !text.is_empty()));
-        Err(format!("has the audience {names}, none of expected.audience"))
-    }
-
-    /// A scope must not be empty or occur twice (`ClaimValidationUtils.validateScopes`, 4.4.0).
-    fn check_scope(&self, claims: &Map<String, Value>) -> Result<(), String> {
-        let scopes = match claims.get(&self.scope_claim_name) {
-            Some(Value::String(value)) => vec![Some(value.as_str())],
-            Some(Value::Array(values)) => values.iter().map(Value::as_str).collect(),
-            _ => Vec::new(),
-        };
-        let mut seen_scopes = BTreeSet::new();
-        let is_new = |scope: Option<&str>| {
-            scope
-                .map(trim_like_java)
-                .is_some_and(|scope| !scope.is_empty() && seen_scopes.insert(scope.to_owned()))
-        };
-        if scopes.into_iter().all(is_new) {
-            Ok(())
-        } else {
-            Err(format!("has an empty or repeated name in {}", self.scope_claim_name))
-        }
-    }
-}
-
 fn claim_for_log(claim: Option<&str>) -> String {
     claim.map_or_else(|| "none".to_owned(), name_for_log)
+}
+
+/// The user of the token.
+fn user_name<'a>(keys: &OauthKeys, claims: &'a Map<String, Value>) -> Option<&'a str> {
+    let user = claims.get(&keys.sub_claim_name).and_then(Value::as_str).map(trim_like_java);
+    user.filter(|user| !user.is_empty())
+}
+
+/// Checks issuer and audience.
+fn check_issuer_and_audience(keys: &OauthKeys, claims: &Map<String, Value>) -> Result<(), String> {
+    let issuer = claims.get("iss").and_then(Value::as_str);
+    if keys.expected_issuer.is_some() && issuer != keys.expected_issuer.as_deref() {
+        return Err(format!("has the issuer {}, not the expected.issuer", claim_for_log(issuer)));
+    }
+    if keys.expected_audience.is_empty() {
+        return Ok(());
+    }
+    let audience = match non_null_claim(claims, "aud") {
+        None => Some(Vec::new()),
+        Some(Value::String(value)) => Some(vec![value.as_str()]),
+        Some(Value::Array(values)) => values.iter().map(Value::as_str).collect(),
+        Some(_) => None,
+    };
+    let audience = audience.ok_or("has an invalid aud")?;
+    if audience.iter().any(|name| keys.expected_audience.iter().any(|expected| expected == name)) {
+        return Ok(());
+    }
+    let names = claim_for_log(Some(audience.join(", ")).as_deref().filter(|text| !text.is_empty()));
+    Err(format!("has the audience {names}, none of expected.audience"))
+}
+
+/// A scope must not be empty or occur twice (`ClaimValidationUtils.validateScopes`, 4.4.0).
+fn check_scope(keys: &OauthKeys, claims: &Map<String, Value>) -> Result<(), String> {
+    let scopes = match claims.get(&keys.scope_claim_name) {
+        Some(Value::String(value)) => vec![Some(value.as_str())],
+        Some(Value::Array(values)) => values.iter().map(Value::as_str).collect(),
+        _ => Vec::new(),
+    };
+    let mut seen_scopes = BTreeSet::new();
+    let is_new = |scope: Option<&str>| {
+        scope
+            .map(trim_like_java)
+            .is_some_and(|scope| !scope.is_empty() && seen_scopes.insert(scope.to_owned()))
+    };
+    if scopes.into_iter().all(is_new) {
+        Ok(())
+    } else {
+        Err(format!("has an empty or repeated name in {}", keys.scope_claim_name))
+    }
 }
 
 #[cfg(test)]

@@ -70,7 +70,7 @@ enum SaslClientState {
 
 impl SaslClient {
     /// A login with these keys; `None` if they have no password for it. `seed` is
-    /// [`crate::time_and_random::secure_random_bytes`], new for each connection.
+    /// [`crate::entropy::secure_random_bytes`], new for each connection.
     pub fn new(keys: &SaslKeys, seed: [u8; 32]) -> Option<Self> {
         let Some(OutboundLogin::Password(mechanism, login)) = keys.outbound.clone() else {
             return None;

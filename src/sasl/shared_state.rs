@@ -46,7 +46,7 @@ struct DerivedCredential {
 
 impl SaslSharedState {
     /// `cluster_secret` is a value that only the nodes of this cluster know, like its id: all of them must send the
-    /// same salt for an unknown user. `seed` is [`crate::time_and_random::secure_random_bytes`], new at each
+    /// same salt for an unknown user. `seed` is [`crate::entropy::secure_random_bytes`], new at each
     /// start.
     pub fn new(
         pre_auth_handler: Box<dyn PreAuthHandler>,

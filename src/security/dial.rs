@@ -15,12 +15,12 @@ use super::name_resolver::NameResolver;
 use super::source_address::reconnect_from_own_host;
 use super::tcp_connect::connect_to_host;
 use super::{ListenerSecurity, describe_tls_error};
+use crate::entropy::secure_random_bytes;
 use crate::environment::TcpStream;
 use crate::ids::Endpoint;
 use crate::sasl::{SaslClient, SaslClientStep};
 use crate::settings::listeners::join;
 use crate::sockets::{self, ConnectionStream};
-use crate::time_and_random::secure_random_bytes;
 use crate::tls::Tls;
 
 /// Time limit for TLS, which takes up to two round trips, and for each request of the login. A longer limit of the caller

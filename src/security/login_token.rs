@@ -11,11 +11,12 @@ use tokio::time::Instant;
 
 use super::identity_provider;
 use super::identity_provider::IdentityProviderClient;
+use crate::clock::SystemClock;
 use crate::ids::Secret;
 use crate::locks::lock;
 use crate::sasl::{OwnToken, SigningKeys, TokenRequest};
 use crate::settings::sasl::oauth_client::{OauthClientAuth, OauthClientKeys};
-use crate::time_and_random::{Clock, SystemClock};
+use crate::time_and_random::Clock;
 
 /// A token is replaced after this percentage of its remaining time (`sasl.login.refresh.window.factor`, 4.3.1).
 const REFRESH_WINDOW_PERCENT: u32 = 80;

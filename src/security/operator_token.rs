@@ -14,9 +14,9 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
+use crate::entropy::secure_random_bytes;
 use crate::files::{read_small_text, temp_path};
 use crate::settings::listeners::{HttpListener, parse_http};
-use crate::time_and_random::secure_random_bytes;
 
 const TOKEN_FILE: &str = "http-token";
 const ADDRESS_FILE: &str = "http-address";

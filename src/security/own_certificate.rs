@@ -51,9 +51,11 @@ impl ConnectionSecurity {
     /// certificate.
     pub fn needs_super_user(&self, settings: &Settings) -> Option<String> {
         let security = self.at(&self.0.default_listener);
-        let is_voter =
-            settings.controller_quorum_voters.iter().any(|voter| voter.0 == settings.node_id)
-                || settings.initial_voters.iter().any(|voter| voter.id == settings.node_id);
+        let is_voter = settings
+            .controller_quorum_voters
+            .iter()
+            .any(|voter| voter.0 == settings.node_id)
+            || settings.identity.initial_voters.iter().any(|voter| voter.id == settings.node_id);
         if is_voter
             || !settings.authorizer_is_set
             || security.sasl.is_some()
@@ -78,7 +80,7 @@ fn has_peers(settings: &Settings) -> bool {
     let voters = settings.controller_quorum_voters.iter();
     let servers = settings.controller_quorum_bootstrap_servers.iter();
     voters.clone().any(|voter| voter.0 != settings.node_id)
-        || settings.initial_voters.iter().any(|voter| voter.id != settings.node_id)
+        || settings.identity.initial_voters.iter().any(|voter| voter.id != settings.node_id)
         || servers
             .map(|(host, port)| join(host, *port))
             .any(|address| address != join(&endpoint.host, endpoint.port))

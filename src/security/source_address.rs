@@ -29,7 +29,8 @@ pub(super) fn own_host(settings: &Settings) -> Option<String> {
     }
     let mut configured_voters = settings.controller_quorum_voters.iter();
     let configured_host = configured_voters.find(|it| it.0 == settings.node_id).map(|it| &it.1);
-    let initial_voters = settings.initial_voters.iter().filter(|it| it.id == settings.node_id);
+    let initial_voters =
+        settings.identity.initial_voters.iter().filter(|it| it.id == settings.node_id);
     let endpoints = settings.advertised_listeners.iter().chain(&settings.listeners);
     let mut endpoints = endpoints.chain(initial_voters.flat_map(|voter| &voter.endpoints));
     let endpoint = endpoints.find(|it| it.name == *listener && !it.is_wildcard());

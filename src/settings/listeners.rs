@@ -8,6 +8,9 @@ use crate::ids::{BrokerId, ENDPOINTS_MAX, Endpoint, SECURITY_PROTOCOLS as PROTOC
 use crate::input_grammar::host_names::{NAME_BYTES_MAX, is_host, is_ipv6};
 use crate::text_normalization::{self, distinct_list, list};
 
+/// The name of the local machine on every machine.
+pub const LOCALHOST: &str = "localhost";
+
 pub use crate::input_grammar::host_names::host_port;
 
 /// Security protocol by listener name, both in upper case.

@@ -10,7 +10,7 @@ use anyhow::{Context, ensure};
 use super::listeners::{join, parse_listeners, parse_names, parse_servers, parse_voters};
 use super::properties::{bytes, escape, letters, lines};
 use crate::ids::{BrokerId, Endpoint};
-use crate::sockets::LOCALHOST;
+use crate::settings::listeners::LOCALHOST;
 use crate::text_normalization::distinct_list;
 
 /// The default difference between the id of the broker and that of the controller. It keeps the ids unique if

@@ -98,7 +98,8 @@ fn parse_forwarded_request(
     header: &RequestFrameHeader,
     body: Bytes,
 ) -> Result<ParsedRequest, CloseReason> {
-    let kafka_request = forwarded_request_codec::take_call(body, &context.settings.cluster_id);
+    let kafka_request =
+        forwarded_request_codec::take_call(body, &context.settings.identity.cluster_id);
     let format = |version| ResponseFormat {
         wrapper: ResponseWrapper::Forwarded,
         ..ResponseFormat::without_wrapper(peer_response_header(header), version)

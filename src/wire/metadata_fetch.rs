@@ -140,9 +140,9 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
+    use crate::clock::SystemClock;
     use crate::feed::PublishedState;
     use crate::rules::Caller;
-    use crate::time_and_random::SystemClock;
 
     /// Sends a body, and returns the top-level error code of the response; `None` if the connection closes.
     async fn response_error_code(api: ApiKey, version: i16, body: Bytes) -> Option<i16> {

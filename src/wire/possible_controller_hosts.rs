@@ -25,7 +25,7 @@ impl VoterEndpoints {
     pub(super) fn new(published_state: &PublishedState, settings: &Settings) -> Self {
         let committed_voters = &published_state.quorum.voters;
         let is_empty = committed_voters.is_empty();
-        let voters = if is_empty { &settings.initial_voters } else { &**committed_voters };
+        let voters = if is_empty { &settings.identity.initial_voters } else { &**committed_voters };
         let other_voters = voters.iter().filter(|voter| voter.id != settings.node_id);
         let mut known_controllers: Vec<Vec<Endpoint>> =
             other_voters.map(|voter| voter.endpoints.clone()).collect();
@@ -35,7 +35,8 @@ impl VoterEndpoints {
         let configured_voters = settings.controller_quorum_voters.iter();
         let configured_voters = configured_voters.filter(|(id, ..)| *id != settings.node_id);
         known_controllers.extend(configured_voters.map(|(_, host, port)| endpoints(host, *port)));
-        let is_joining = is_empty && (known_controllers.is_empty() || settings.log_was_lost);
+        let is_joining =
+            is_empty && (known_controllers.is_empty() || settings.identity.log_was_lost);
         let servers = settings.controller_quorum_bootstrap_servers.iter().filter(|_| is_joining);
         Self {
             known_controllers,

@@ -8,11 +8,11 @@ use kafka_protocol::error::ResponseError;
 use crate::api;
 use crate::api::{AnyResponse as _, message_schemas};
 use crate::controller::kafka_request::KafkaRequest;
+use crate::entropy::secure_random_bytes;
 use crate::ids::ApiKey;
 use crate::refusal::Refusal;
 use crate::rules::{Caller, CallerKind};
 use crate::sasl::{PreAuthHandler, SaslSharedState};
-use crate::time_and_random::secure_random_bytes;
 
 use super::context::{WireContext, read_context};
 use super::frame::{RequestFrameHeader, ResponseFrameHeader};
@@ -20,7 +20,11 @@ use super::frame::{RequestFrameHeader, ResponseFrameHeader};
 /// The state that all SASL logins of a node share.
 pub(super) fn sasl_shared_state(context: &WireContext) -> Arc<SaslSharedState> {
     let handler = Box::new(PreAuthApis(context.clone()));
-    Arc::new(SaslSharedState::new(handler, &context.settings.cluster_id, secure_random_bytes()))
+    Arc::new(SaslSharedState::new(
+        handler,
+        &context.settings.identity.cluster_id,
+        secure_random_bytes(),
+    ))
 }
 
 /// Answers requests of clients that are not authenticated yet.

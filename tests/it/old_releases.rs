@@ -24,7 +24,7 @@ fn assert_quorum_is_refused(old_program: &Path) {
     for id in [1, 2] {
         upgraded.wait_for_log(&format!("refused controller {id}: it runs a release before 0.4.0"));
     }
-    [&first, &second].map(Node::wait_until_ready);
+    [&first, &second].into_iter().for_each(Node::wait_until_ready);
     let response =
         first.http_request("POST", "/create_topic", &json!({"topic_name": "later"}).to_string());
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");

@@ -9,13 +9,15 @@ use std::time::Duration;
 
 use tokio::runtime::Runtime;
 use tokio::time::{sleep, timeout};
+use yakt::clock::SystemClock;
 use yakt::controller::{ProposalOutcome, QuorumEvent, RaftClient};
 use yakt::ids::{BrokerId, Uuid};
 use yakt::quorum::Quorum;
 use yakt::records::{BeginTransactionRecord, EndTransactionRecord, NoOpRecord, TopicRecord};
 use yakt::security::ConnectionSecurity;
+use yakt::settings::NodeIdentity;
 use yakt::settings::Settings;
-use yakt::time_and_random::{Clock, SystemClock};
+use yakt::time_and_random::Clock;
 
 use node::{Decider, Node};
 
@@ -23,9 +25,12 @@ use node::{Decider, Node};
 pub(crate) fn standalone_settings(directory: &Path) -> Settings {
     let node_id = BrokerId(1);
     Settings {
+        identity: NodeIdentity {
+            cluster_id: "test-cluster".to_owned(),
+            directory_id: Uuid::from_u128(0x1000),
+            ..NodeIdentity::default()
+        },
         node_id,
-        cluster_id: "test-cluster".to_owned(),
-        directory_id: Uuid::from_u128(0x1000),
         metadata_log_dir: directory.to_owned(),
         controller_quorum_voters: vec![(node_id, "127.0.0.1".to_owned(), 9093)],
         ..Settings::default()

@@ -23,14 +23,15 @@ use tokio::time::{Instant, timeout};
 
 use super::status;
 use crate::admin::backup::fetch_cluster_state::ClusterState;
+use crate::client::broker_files::BrokerFileCache;
 use crate::client::kafka_client;
 use crate::client::kafka_client::KafkaClient;
+use crate::clock::SystemClock;
 use crate::files::read_small_text;
 use crate::format::meta_properties::MetaProperties;
 use crate::format::nearby::NearbyLog;
 use crate::format::{check_owner, directories, directory_locks, kafka_start_guard};
 use crate::ids::{Millis, is_loopback};
-use crate::node::BrokerFileCache;
 use crate::node::certificate_reload::{EXPIRY_WARNING_MS, expiry_warning};
 use crate::node::disk_space;
 use crate::quorum::{OfflineLog, Quorum, describe_former_addresses, former_addresses_at_start};
@@ -39,7 +40,7 @@ use crate::settings::Settings;
 use crate::settings::listeners::join;
 use crate::settings::tls::StoreLocation;
 use crate::sockets::BoundPort;
-use crate::time_and_random::{Clock, SystemClock};
+use crate::time_and_random::Clock;
 
 /// The file with which the systemd unit of the package starts the node.
 const SERVICE_FILE: &str = "/etc/yakt/controller.properties";

@@ -9,10 +9,10 @@ use anyhow::{Context, Result, ensure};
 use crate::admin::log_files::write_kafka_files::{SEGMENT_BYTES_MAX, write_log, write_snapshot};
 use crate::admin::migration::to_kafka;
 use crate::admin::recovery::stopped_node;
+use crate::clock::SystemClock;
 use crate::feed::snapshot_file::SnapshotHeader;
 use crate::quorum::OfflineStore;
 use crate::settings::Settings;
-use crate::time_and_random::SystemClock;
 
 /// Which of Kafka's files to write.
 #[derive(Clone, Debug, PartialEq, Eq)]

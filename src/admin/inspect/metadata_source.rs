@@ -22,6 +22,8 @@ use crate::client::cluster_address::ClusterAddress;
 use crate::client::http_client::HttpClient;
 use crate::client::kafka_client;
 use crate::client::kafka_client::BootstrapControllers;
+use crate::clock::SystemClock;
+use crate::entropy::random_source;
 use crate::feed::record_origin::LoggedBatch;
 use crate::feed::snapshot_file;
 use crate::feed::snapshot_file::SnapshotId;
@@ -35,7 +37,6 @@ use crate::records::batch::Batch;
 use crate::security::ConnectionSecurity;
 use crate::settings::{Settings, parse_properties};
 use crate::text_escaping::quote_shell_argument;
-use crate::time_and_random::{RandomSource, SystemClock};
 
 /// How much of a log is read at once.
 const READ_BYTES: usize = 1024 * 1024;
@@ -417,8 +418,7 @@ struct TemporaryDirectory(PathBuf);
 
 impl TemporaryDirectory {
     fn new() -> Result<Self> {
-        let path =
-            std::env::temp_dir().join(format!("yakt-{}", RandomSource::from_entropy().uuid()));
+        let path = std::env::temp_dir().join(format!("yakt-{}", random_source().uuid()));
         let create_result = DirBuilder::new().mode(0o700).create(&path);
         create_result.with_context(|| format!("cannot create {}", path.display()))?;
         Ok(Self(path))

@@ -36,6 +36,7 @@ use crate::node::observer::start_read_only_router;
 use crate::rules::Caller;
 use crate::rules::configs::MIN_INSYNC_REPLICAS;
 use crate::rules::health::{self, HealthAssessment, HealthEvidence};
+use crate::settings::NodeIdentity;
 use crate::settings::listeners::join;
 use crate::settings::{LOG_COMPARISON_KEY, Settings};
 
@@ -65,7 +66,7 @@ pub(crate) fn inherited_keys(
 fn command_settings(controllers: &BootstrapControllers) -> Result<Settings> {
     let cluster_id = UNKNOWN_CLUSTER_ID.to_owned();
     Ok(for_apache_controllers(Settings {
-        cluster_id,
+        identity: NodeIdentity { cluster_id, ..NodeIdentity::default() },
         given: inherited_keys(controllers)?,
         ..Settings::default()
     }))

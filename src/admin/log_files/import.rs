@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::clock::SystemClock;
+use crate::entropy::random_source;
 use crate::feed::record_origin::LoggedBatch;
 use crate::feed::snapshot_file::RECORDS_PER_BATCH_MAX;
 use crate::format::meta_properties::MetaProperties;
@@ -19,7 +21,7 @@ use crate::records::control::ControlRecord;
 use crate::records::{AbortTransactionRecord, Record};
 use crate::rules::epoch_jump::raise_epochs;
 use crate::settings::Settings;
-use crate::time_and_random::{Clock, RandomSource, SystemClock};
+use crate::time_and_random::Clock;
 
 /// More than any quorum has.
 const EARLIER_CONTROLLERS_MAX: usize = 32;
@@ -51,7 +53,7 @@ where
 {
     let directory = settings.metadata_log_dir.clone();
     let clock = SystemClock::new();
-    let random = RandomSource::from_entropy();
+    let random = random_source();
     let options = FormatOptions {
         cluster_id: imported_log.cluster_id,
         controllers: InitialControllers::None,
@@ -61,7 +63,7 @@ where
     let now = clock.now();
     format::format(settings, &options, now, &random)?;
     let meta = MetaProperties::read(&directory)?.context("format has just written it")?;
-    settings.directory_id = meta.directory_id;
+    settings.identity.directory_id = meta.directory_id;
     let ImportedLog { start_state, image, epoch, .. } = imported_log;
     let mut expected = image.clone();
     let leader_change = leader_change_batch(image, epoch, now, settings.node_id)?;

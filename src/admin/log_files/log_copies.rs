@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::kafka_metadata_dir::KafkaMetadataDir;
 use super::kafka_quorum_copies;
+use crate::clock::SystemClock;
 use crate::feed::PublishedState;
 use crate::feed::metadata_log::MetadataLog;
 use crate::feed::record_origin::LoggedBatch;
@@ -20,8 +21,8 @@ use crate::ids::{BrokerId, Epoch, TopicId, Voter, listed};
 use crate::image::Image;
 use crate::quorum::{self, OfflineLog, Quorum, ReplayFallback};
 use crate::security::ConnectionSecurity;
+use crate::settings::NodeIdentity;
 use crate::settings::Settings;
-use crate::time_and_random::SystemClock;
 
 /// A copy of the metadata log that can be read to its end.
 pub struct LogCopy {
@@ -244,7 +245,10 @@ pub(crate) async fn running_voters(
     cluster_id: &str,
     voters: &[Voter],
 ) -> Result<String> {
-    let settings = Settings { cluster_id: cluster_id.to_owned(), ..settings.clone() };
+    let settings = Settings {
+        identity: NodeIdentity { cluster_id: cluster_id.to_owned(), ..settings.identity.clone() },
+        ..settings.clone()
+    };
     let security = ConnectionSecurity::load(&settings)?;
     let running_voters = quorum::voters_with_log(&settings, security, voters).await;
     Ok(listed(running_voters))

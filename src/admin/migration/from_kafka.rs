@@ -11,6 +11,7 @@ use crate::admin::log_files::import::{
 };
 use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
 use crate::client::detect_yakt_leader::find_yakt_leader;
+use crate::clock::SystemClock;
 use crate::feed::copied_log_end;
 use crate::feed::metadata_log::EpochEnd;
 use crate::files::write_durably;
@@ -21,7 +22,7 @@ use crate::quorum::{self, Quorum};
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::settings::listeners::join;
-use crate::time_and_random::{Clock, SystemClock};
+use crate::time_and_random::Clock;
 
 /// Fails if the data directories of these settings cannot be created for this cluster. Changes nothing.
 pub fn check_migration_target(settings: &Settings, cluster_id: &str) -> Result<()> {

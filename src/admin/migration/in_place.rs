@@ -26,6 +26,7 @@ use super::to_kafka;
 use crate::admin::log_files::kafka_metadata_dir::KafkaMetadataDir;
 use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
 use crate::admin::log_files::log_copies::LogCopy;
+use crate::clock::SystemClock;
 use crate::files::create_directory;
 use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
 use crate::format::directory_locks::LockedDirectory;
@@ -38,7 +39,7 @@ use crate::rules::kafka_3_9;
 use crate::security::ConnectionSecurity;
 use crate::settings::Settings;
 use crate::sockets::BoundPort;
-use crate::time_and_random::{Clock, SystemClock};
+use crate::time_and_random::Clock;
 use migration_directory::{MigrationDirectory, check_is_not_sealed};
 use next_step::{MigrationStep, next_step};
 use objection::Objection;
@@ -72,7 +73,7 @@ struct Migration<'a> {
 }
 
 /// Returns when a controller may start on the directory of these settings: at once if the directory is converted already.
-/// `settings.cluster_id` must be set. `confirmed_marks` is the code of the marked partitions that Kafka may get.
+/// `settings.identity.cluster_id` must be set. `confirmed_marks` is the code of the marked partitions that Kafka may get.
 /// `on_progress` gets messages for the operator.
 pub async fn migrate_in_place(
     settings: Settings,
@@ -83,7 +84,7 @@ pub async fn migrate_in_place(
     let path = settings.metadata_log_dir.clone();
     check_is_not_sealed(&path, Some(target))?;
     if let Some(meta) = MetaProperties::read(&path)? {
-        check_owner(&path, &meta, Some(&settings.cluster_id), settings.node_id)?;
+        check_owner(&path, &meta, Some(&settings.identity.cluster_id), settings.node_id)?;
     }
     let security = ConnectionSecurity::load(&settings)?;
     let directory = MigrationDirectory { path, target };
@@ -213,7 +214,7 @@ impl Migration<'_> {
             ),
             _ => format!("Controller {id} continues its migration to {target}."),
         });
-        let cluster_id = self.settings.cluster_id.clone();
+        let cluster_id = self.settings.identity.cluster_id.clone();
         let voters = self.voter_ids();
         Ok(VoterReport { cluster_id, node_id: id, voters, target, stage, log, objection })
     }
@@ -389,7 +390,8 @@ impl Migration<'_> {
         create_directory(&log)?;
         peer_protocol::download(&self.security, &(host.clone(), *port), &log).await?;
         let now = SystemClock::new().now();
-        let mut meta = MetaProperties::new(self.settings.cluster_id.clone(), id, Uuid::nil());
+        let mut meta =
+            MetaProperties::new(self.settings.identity.cluster_id.clone(), id, Uuid::nil());
         meta.write(&new_dir, now)?;
         let image = KafkaMetadataDir::read(&new_dir)?.image()?;
         let voter = image.features().voters().iter().find(|voter| voter.id == id);

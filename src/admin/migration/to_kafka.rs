@@ -12,6 +12,8 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::admin::log_files::kafka_quorum_state;
 use crate::admin::log_files::log_copies::{LogCopy, check_same_cluster, running_voters};
 use crate::admin::log_files::write_kafka_files::{SEGMENT_BYTES_MAX, write_log, write_snapshot};
+use crate::clock::SystemClock;
+use crate::entropy::random_source;
 use crate::feed::PublishedState;
 use crate::feed::snapshot_file::SnapshotHeader;
 use crate::files::write_durably;
@@ -27,7 +29,7 @@ use crate::rules::marked_partitions::MarkedPartitions;
 use crate::rules::policy;
 use crate::settings::Settings;
 use crate::settings::listeners::parse_voters;
-use crate::time_and_random::{Clock, RandomSource, SystemClock};
+use crate::time_and_random::Clock;
 
 /// The cluster to migrate.
 struct MigratedCluster<'a> {
@@ -163,7 +165,7 @@ fn parse_new_voters(settings: &Settings, controllers: &str) -> Result<Vec<Voter>
 
 /// Voters with these ids and addresses, and new directory ids.
 fn new_voters(settings: &Settings, addresses: Vec<(BrokerId, String, u16)>) -> Vec<Voter> {
-    let random = RandomSource::from_entropy();
+    let random = random_source();
     let listener = settings.controller_listener_names.first();
     let voter = |(id, host, port)| {
         let name = listener.cloned().unwrap_or_default();

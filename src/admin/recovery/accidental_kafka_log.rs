@@ -13,6 +13,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, ensure};
 
 use crate::admin::log_files::kafka_metadata_dir::KafkaMetadataDir;
+use crate::clock::SystemClock;
 use crate::feed::snapshot_file;
 use crate::feed::snapshot_file::TruncatedBatch;
 use crate::format::bootstrap_checkpoint::{LOG_DIRECTORY, VOTERS_FILE};
@@ -22,7 +23,7 @@ use crate::ids::Millis;
 use crate::quorum::{OfflineLog, Quorum};
 use crate::records::batch::Batch;
 use crate::settings::Settings;
-use crate::time_and_random::{Clock, SystemClock};
+use crate::time_and_random::Clock;
 
 /// The first segment of a log that begins at offset 0.
 const FIRST_SEGMENT: &str = "00000000000000000000.log";

@@ -25,6 +25,7 @@ use crate::admin::log_files::log_copies::{
     LogCopy, MissingTopic, UnreadableCopy, brokers_without_copy, check_same_cluster, running_voters,
 };
 use crate::admin::migration::unfinished::{RECOVERY_MARKER, check_no_unfinished_migration};
+use crate::clock::SystemClock;
 use crate::files::{read_small_text, sync_directory, write_durably};
 use crate::format::bootstrap_checkpoint::{BOOTSTRAP_FILE, LOG_DIRECTORY};
 use crate::format::directory_locks::LockedDirectory;
@@ -34,7 +35,7 @@ use crate::ids::{BrokerId, Epoch, SKIPPED_EPOCHS, Uuid, Voter};
 use crate::quorum::{self, LeftOutRecords, Quorum};
 use crate::rules::confirmation_code::confirmation_code;
 use crate::settings::Settings;
-use crate::time_and_random::{Clock, SystemClock};
+use crate::time_and_random::Clock;
 
 /// Folder of the new files, until the old ones are moved away.
 const RECOVERED: &str = "recovered";

@@ -21,12 +21,14 @@ use crate::admin::send_to_leader::send_to_leader;
 use crate::api::yakt_only::{RestoreTopic, RestoredPartition, YaktRequest, YaktResponse};
 use crate::client::kafka_client;
 use crate::client::kafka_client::BootstrapControllers;
+use crate::clock::SystemClock;
+use crate::entropy::random_source;
 use crate::format::meta_properties::MetaProperties;
 use crate::ids::PartitionIndex;
 use crate::image::Image;
 use crate::rules::confirmation_code::confirmation_code;
 use crate::settings::Settings;
-use crate::time_and_random::{Clock, RandomSource, SystemClock};
+use crate::time_and_random::{Clock, RandomSource};
 use plan::StrayPlanner;
 pub use plan::{FoundStray, StrayOptions, StrayState};
 
@@ -128,7 +130,7 @@ async fn execute_plan(
     history: &DeletedTopics,
     mut send: impl AsyncFnMut(RestoreTopic) -> Result<Vec<PartitionIndex>>,
 ) -> Vec<String> {
-    let random = RandomSource::from_entropy();
+    let random = random_source();
     let mut problems = Vec::new();
     let mut topics = BTreeMap::<_, Vec<(&FoundStray, StrayReplica)>>::new();
     for stray in planned_strays {

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail, ensure};
 use super::accidental_kafka_log::set_aside_kafka_log;
 use super::recover_quorum::RecoveryPlan;
 use crate::admin::migration::unfinished::check_no_unfinished_migration;
+use crate::clock::SystemClock;
 use crate::format::check_owner;
 use crate::format::directory_locks::LockedDirectory;
 use crate::format::meta_properties;
@@ -16,7 +17,7 @@ use crate::format::meta_properties::MetaProperties;
 use crate::ids::base64;
 use crate::quorum::{self, Quorum};
 use crate::settings::Settings;
-use crate::time_and_random::{Clock, SystemClock};
+use crate::time_and_random::Clock;
 
 /// Locks the metadata directory, which must belong to this node and hold a log.
 pub(crate) fn lock_directory(settings: &Settings) -> Result<(LockedDirectory, MetaProperties)> {
@@ -84,7 +85,7 @@ pub fn confirm_format(settings: &Settings, cluster_id: &str) -> Result<Option<St
 /// [`RecoveryPlan::execute`].
 pub async fn accept_loss(mut settings: Settings) -> Result<String> {
     let (lock, meta) = lock_directory(&settings)?;
-    settings.directory_id = meta.directory_id;
+    settings.identity.directory_id = meta.directory_id;
     let mut message = quorum::accept_loss(&settings)?;
     drop(lock);
     let plan = RecoveryPlan::plan(settings, &[], None).await?;

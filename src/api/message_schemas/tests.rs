@@ -12,7 +12,9 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::*;
-use crate::wire::memory_budget::BIG_BYTES_MAX;
+
+/// What a listener allows all large requests together.
+const BIG_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// Number of random bodies for each version of each request.
 const BODIES: u64 = 24;

@@ -310,7 +310,8 @@ fn responses_match_recorded_broker_responses() {
         let mut expected = MetadataResponse::decode(&mut response, version).expect("a response");
 
         let mut fixture = fixture_from_response(&expected);
-        fixture.settings.cluster_id = expected.cluster_id.as_ref().expect("an id").to_string();
+        fixture.settings.identity.cluster_id =
+            expected.cluster_id.as_ref().expect("an id").to_string();
         fixture.quorum.leader = None;
         let mut actual = fixture.respond(&request, version);
         actual.controller_id = expected.controller_id;

@@ -123,7 +123,7 @@ impl MaintenanceRequest {
             report.make_strict();
         }
         // `yakt observe` is not a member of the quorum.
-        let is_observer = view.quorum.node_id < 0;
+        let is_observer = view.quorum.observes_apache();
         report.warnings.extend(is_observer.then(|| OBSERVER_WARNING.to_owned()));
         Some(report)
     }

@@ -81,7 +81,7 @@ impl MigrateToKafka {
             successors,
             obstacles,
             is_done,
-            ends_moves: moves::has_operation(ctx.image),
+            ends_moves: moves::removal::has_operation(ctx.image),
             has_policy: policy::has_policy(ctx.image),
             ends_demotions: !Demotions::of(ctx.image).demoted_brokers().is_empty(),
         });

@@ -21,12 +21,13 @@ use crate::controller::mailbox::{ControllerHandle, MAILBOX_MAX};
 use crate::controller::move_service::{MoveService, SizeSource};
 use crate::controller::quorum_controller::{QueuedRequest, RequestResult, RequestTimes};
 use crate::controller::read_context::view;
+use crate::entropy::random_source;
 use crate::feed::PublishedState;
 use crate::ids::Millis;
 use crate::refusal::{self, Refusal};
 use crate::rules::{DecisionContext, LeaderSoftState, SoftStateChange};
 use crate::settings::Settings;
-use crate::time_and_random::{Clock, RandomSource};
+use crate::time_and_random::Clock;
 
 /// Longest wait until the leader confirms the state.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -132,7 +133,7 @@ impl ReadOnlyController {
             soft_state: &soft_state,
             now,
             ticks,
-            random: &RandomSource::from_entropy(),
+            random: &random_source(),
         })?;
         let writes = !decision.records.is_empty()
             || !decision.sessionless.is_empty()

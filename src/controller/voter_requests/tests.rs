@@ -11,6 +11,7 @@ use crate::controller::{BoxedFuture, Proposal};
 use crate::records::batch::Batch;
 use crate::records::control::ControlRecord;
 use crate::rules::test_cluster::TestCluster;
+use crate::settings::NodeIdentity;
 
 const EPOCH: Epoch = 5;
 const LOCAL_DIRECTORY: u128 = 300;
@@ -69,7 +70,10 @@ fn pending_voter_change() -> PublishedState {
 }
 
 fn test_settings() -> Settings {
-    Settings { cluster_id: "here".to_owned(), ..Settings::default() }
+    Settings {
+        identity: NodeIdentity { cluster_id: "here".to_owned(), ..NodeIdentity::default() },
+        ..Settings::default()
+    }
 }
 
 /// Runs a request; the quorum responds at once.

@@ -19,8 +19,9 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::controller::refusal_log::RefusalLog;
+use crate::entropy::secure_random_bytes;
 use crate::http::HttpContext;
-use crate::http::connections::CONNECTIONS_MAX;
+use crate::http::open_connections::CONNECTIONS_MAX;
 use crate::http::response::HttpError;
 use crate::ids::{ApiKey, Millis, Secret};
 use crate::image::Image;
@@ -33,7 +34,6 @@ use crate::security::TokenValidator;
 use crate::security::operator_token::OperatorToken;
 use crate::settings::Settings;
 use crate::settings::sasl;
-use crate::time_and_random::secure_random_bytes;
 
 /// Maximum number of users whose logins are remembered: one for each connection of a listener.
 const CACHED_LOGINS_MAX: usize = CONNECTIONS_MAX;

@@ -173,7 +173,9 @@ impl HttpCaller {
 
     /// Refuses callers that may not read salted passwords and the like.
     pub(crate) fn check_may_read_secrets(&self) -> Result<(), HttpError> {
-        self.check_may_write("Snapshots contain credentials and cannot be downloaded over HTTP")?;
+        self.check_listener_takes_writes(
+            "Snapshots contain credentials and cannot be downloaded over HTTP",
+        )?;
         if self.may_read_secrets {
             return Ok(());
         }
@@ -185,8 +187,13 @@ impl HttpCaller {
         Err(HttpError::new(StatusCode::FORBIDDEN, text))
     }
 
+    /// Refuses callers whose writes the listener does not accept.
+    pub(crate) fn check_may_write(&self) -> Result<(), HttpError> {
+        self.check_listener_takes_writes("This node takes no writes over HTTP")
+    }
+
     /// Refuses callers whose writes the listener does not accept. `message_prefix` begins the message.
-    pub(crate) fn check_may_write(&self, message_prefix: &str) -> Result<(), HttpError> {
+    fn check_listener_takes_writes(&self, message_prefix: &str) -> Result<(), HttpError> {
         if self.may_write {
             Ok(())
         } else if self.can_log_in && self.may_write_after_login {

@@ -20,7 +20,7 @@ use super::rights_changes::rights_tag;
 use crate::api::yakt_only::check_permission;
 use crate::feed::PublishedState;
 use crate::http::HttpContext;
-use crate::http::connections::CONNECTIONS_MAX;
+use crate::http::open_connections::CONNECTIONS_MAX;
 use crate::http::response::HttpError;
 use crate::ids::{ApiKey, Offset};
 use crate::image::ObjectKinds;

@@ -5,9 +5,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::AlterPartitionRequest;
 use kafka_protocol::messages::alter_partition_request::{PartitionData, TopicData};
 
-use super::endpoints::{
-    LegacyReply, LegacyRequest, PartitionChanged, check_may_write, parse_topic_id,
-};
+use super::endpoints::{LegacyReply, LegacyRequest, PartitionChanged, parse_topic_id};
 use super::record_json;
 use crate::api::yakt_only::unknown_topic_uuid;
 use crate::http::extractors::require_field;
@@ -33,7 +31,7 @@ pub(crate) async fn alter_partition(
     let isr = fields.get_numbers("ISR")?.into_iter().map(BrokerId).collect();
 
     let LegacyRequest { context, caller, .. } = &http_request;
-    check_may_write(caller)?;
+    caller.check_may_write()?;
     context.check_observer(true)?;
     context.catch_up_with_leader().await?;
     let state = context.current_state();

@@ -193,7 +193,7 @@ impl LegacyRequest {
     async fn incarnation_id(&self, fields: &LenientFields) -> Result<Uuid, HttpError> {
         let name = require_field("brokerId", fields.get_text("brokerId")?)?;
         if parse_id(&name).is_none() && name.parse::<i32>().is_ok() {
-            check_may_write(&self.caller)?;
+            self.caller.check_may_write()?;
             // The broker may just have been registered through another node.
             self.context.catch_up_with_leader().await?;
         }
@@ -205,7 +205,7 @@ impl LegacyRequest {
         &self,
         change: YaktRequest,
     ) -> Result<(YaktResponse, Arc<PublishedState>), HttpError> {
-        check_may_write(&self.caller)?;
+        self.caller.check_may_write()?;
         Ok(self.context.submit_write(change, self.caller.caller.clone()).await?)
     }
 }
@@ -387,7 +387,7 @@ async fn move_replicas(
     if request.topic_id.is_none()
         && context.current_state().image.counts().topics > CONTROLLER_SEARCH_TOPICS_MAX
     {
-        check_may_write(&http_request.caller)?;
+        http_request.caller.check_may_write()?;
         context.catch_up_with_leader().await?;
         let (state, unresolved_request) = (context.current_state(), request.clone());
         let search =
@@ -466,11 +466,6 @@ pub(crate) async fn unregister_broker(
     let id = json_views::id(incarnation_id);
     let message = format!("Broker with ID {id} has been marked as CLOSED.");
     Ok(JsonReply::at_image_end(&state.image, MessageJson { message }))
-}
-
-/// Refuses callers whose writes the listener does not accept.
-pub(crate) fn check_may_write(client: &HttpCaller) -> Result<(), HttpError> {
-    client.check_may_write("This node takes no writes over HTTP")
 }
 
 /// The controller's response has the wrong type, which only a bug can cause.

@@ -23,7 +23,7 @@ use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::{PastState, RequestedState};
-use crate::http::legacy::endpoints::{check_may_write, quorum_role};
+use crate::http::legacy::endpoints::quorum_role;
 use crate::http::response;
 use crate::http::response::{HttpError, JsonReply};
 use crate::http::site_check::check_host_name;
@@ -250,7 +250,7 @@ pub(crate) async fn get_cluster(
     let features = image.features().iter();
     let features = features.map(|(name, level, _)| FeatureJson { name: name.to_owned(), level });
     let body = ClusterJson {
-        cluster_id: context.settings.cluster_id.clone(),
+        cluster_id: context.settings.identity.cluster_id.clone(),
         name: context.settings.yakt_cluster_name.clone(),
         metadata_version: level.and_then(features::metadata_version).map(ToString::to_string),
         node_id: state.quorum.node_id,
@@ -265,7 +265,9 @@ pub(crate) async fn get_cluster(
         not_preferred_partitions: counts.not_preferred,
         features: features.collect(),
         kraft_version: image.features().kraft_version(),
-        observer: (state.quorum.node_id < 0)
+        observer: state
+            .quorum
+            .observes_apache()
             .then(|| lock(&context.health.observations().observer).clone()),
     };
     JsonReply::at_image_end(image, body)
@@ -318,7 +320,7 @@ pub(crate) async fn create_snapshot(
     Extension(client): Extension<Arc<HttpCaller>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DryRun>>,
 ) -> Result<JsonReply<SnapshotJson>, HttpError> {
-    check_may_write(&client)?;
+    client.check_may_write()?;
     let id = if query.is_requested()? {
         let image = &context.current_state().image;
         SnapshotId { end_offset: image.end_offset(), epoch: image.last_epoch() }

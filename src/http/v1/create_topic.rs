@@ -18,7 +18,6 @@ use crate::api::yakt_only::required_acls::missing_acl_error;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{JsonObject, LenientFields, require_field};
-use crate::http::legacy::endpoints::check_may_write;
 use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::response::{HttpError, JsonReply};
 use crate::refusal::{self, Refusal};
@@ -78,7 +77,7 @@ pub(crate) async fn create_topic(
     Extension(client): Extension<Arc<HttpCaller>>,
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<CreatedTopicJson>, HttpError> {
-    check_may_write(&client)?;
+    client.check_may_write()?;
     context.check_observer(true)?;
     let request = CreateTopicsRequest::default().with_topics(vec![parse_topic(&body)?]);
     let (response, state) =

@@ -16,11 +16,11 @@ use super::describe_brokers_acls_users::{ELEMENTS_MAX, ListQuery};
 use super::json_views::{QuotaJson, quota_key};
 use crate::api::ReadRequest;
 use crate::api::yakt_only::check_permission;
+use crate::client::broker_files::{BrokerFile, BrokerFileCache};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::broker_configs::{
-    Assumption, BrokerFile, BrokerFileCache, InheritedConfigs, UnknownFileJson,
-    brokers_with_unknown_file,
+    Assumption, InheritedConfigs, UnknownFileJson, brokers_with_unknown_file,
 };
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
@@ -149,8 +149,13 @@ pub(crate) async fn get_broker_configs(
         return Err(HttpError::not_found(format!("There is no broker {name}.")));
     }
     let mut configs = describe_resource_configs(&view, &requested_state, ConfigKind::Broker, name)?;
-    let files =
-        files.broker_files(&requested_state, |registration| Some(registration.id) == broker).await;
+    let files = files
+        .broker_files(
+            requested_state.image(),
+            &requested_state.latest_state.image,
+            |registration| Some(registration.id) == broker,
+        )
+        .await;
     match files.values().next() {
         Some(Ok(file)) => add_file_configs(&mut configs, file),
         Some(Err(_)) => {

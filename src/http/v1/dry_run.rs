@@ -18,7 +18,6 @@ use crate::describe::{ChangeDescription, ResourceNames};
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{JsonObject, require_field};
-use crate::http::legacy::endpoints::check_may_write;
 use crate::http::query_parameters::{Parameter, ParameterKind, query_parameters};
 use crate::http::response::{HttpError, JsonReply};
 use crate::refusal;
@@ -88,7 +87,7 @@ pub(crate) async fn plan_request(
     Extension(client): Extension<Arc<HttpCaller>>,
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<PlanJson>, HttpError> {
-    check_may_write(&client)?;
+    client.check_may_write()?;
     let (schema, row) = find_dry_run_api(&body.get_text("api")?.unwrap_or_default())?;
     let version = *row.versions.end();
     let request = message_schemas::find(schema.key).ok_or_else(refusal::internal)?;

@@ -16,9 +16,10 @@ use super::partition_conditions::{
     self, ConditionContext, PartitionCondition, PartitionConditions,
 };
 use super::partition_search::{BrokerRole, PartitionFilter, PartitionSearch};
+use crate::client::broker_files::BrokerFileCache;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
-use crate::http::broker_configs::{BrokerFileCache, InheritedConfigs};
+use crate::http::broker_configs::InheritedConfigs;
 use crate::http::extractors::{CheckedExtractor, parse_flag};
 use crate::http::history::state_at::RequestedState;
 use crate::http::history::work_queue::{ItemBudget, ListQueue};

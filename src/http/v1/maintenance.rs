@@ -14,6 +14,7 @@ use super::moves::EmptyBody;
 use crate::api::yakt_only::required_acls::CHANGE_DEMOTIONS;
 use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest};
 use crate::controller::maintenance_command::{CanStop, Demote};
+use crate::entropy::random_source;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
@@ -22,7 +23,6 @@ use crate::http::response::{HttpError, JsonReply};
 use crate::rules::maintenance::demotion_report::DemotionReport;
 use crate::rules::maintenance::stop_check::StopReport;
 use crate::text_normalization::list;
-use crate::time_and_random::RandomSource;
 
 const STRICT: Parameter = Parameter {
     name: "strict",
@@ -111,7 +111,7 @@ pub(crate) async fn change_demotion(
             return Err(HttpError::bad_request("if_can_stop requires POST."));
         }
         (Method::DELETE, None) => MaintenanceAction::Cancel,
-        (_, Some(true)) => MaintenanceAction::DemoteIfCanStop(RandomSource::from_entropy().uuid()),
+        (_, Some(true)) => MaintenanceAction::DemoteIfCanStop(random_source().uuid()),
         _ => MaintenanceAction::Demote,
     };
     let request =

@@ -21,6 +21,7 @@ use super::progress::{QuorumProgress, VoterProgress};
 use super::raft_role::RoleReporter;
 use super::replica_rows::ReplicaRows;
 use super::time_limits::TimeLimits;
+use crate::entropy::random_source;
 use crate::locks::lock;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::fault_handler::FaultHandler;
@@ -30,7 +31,7 @@ use crate::quorum::membership::{join, skip_used_terms};
 use crate::quorum::openraft_types::{TypeConfig, Vote, term_to_epoch};
 use crate::quorum::peers::link_progress::PeerLinks;
 use crate::settings::Settings;
-use crate::time_and_random::{RandomSource, Ticks};
+use crate::time_and_random::Ticks;
 
 /// So many actions can wait for openraft. Further ones are left out: openraft is blocked, and the others elect a leader.
 const WAITING_ACTIONS_MAX: usize = 64;
@@ -66,7 +67,7 @@ impl LeadershipDriver {
             latencies.identities.local_key().node_id,
             log.vote(),
             TimeLimits::derive(&settings, latencies.measured_times()),
-            RandomSource::from_entropy(),
+            random_source(),
             Instant::now(),
         );
         Self(Arc::new(DriverInner {

@@ -17,8 +17,9 @@ use crate::quorum::peers::configured_addresses::local_member;
 use crate::quorum::peers::former_addresses::FormerAddresses;
 use crate::quorum::publisher::Publisher;
 use crate::settings::Settings;
+use crate::settings::listeners::LOCALHOST;
 use crate::settings::listeners::join;
-use crate::sockets::{LOCALHOST, host_name};
+use crate::sockets::host_name;
 
 /// A leader is named at an address that it has kept for this long. That is less than the default session of a broker.
 const CORRECTION_TIME_MAX: Duration = Duration::from_secs(7);

@@ -218,7 +218,9 @@ impl VoterManager {
             },
         };
         let mut result = Ok(());
-        for repair in needed_repairs(&stored, self.settings.is_formatted_by_administrator, report) {
+        for repair in
+            needed_repairs(&stored, self.settings.identity.is_formatted_by_administrator, report)
+        {
             // Before the lock is taken: a member that does not answer must not delay other changes.
             if let MembershipRepair::Replace(id, member) = &repair
                 && let Err(reason) = self.check_can_rejoin(stored.membership(), *id, member).await

@@ -75,10 +75,16 @@ pub async fn voters_with_log(
     security: ConnectionSecurity,
     voters: &[Voter],
 ) -> BTreeSet<BrokerId> {
-    let local_key =
-        ReplicaKey { node_id: raft_node_id(settings.node_id), directory_id: settings.directory_id };
-    let identities =
-        PeerIdentities::new(settings.cluster_id.clone(), local_key, security, BTreeMap::new());
+    let local_key = ReplicaKey {
+        node_id: raft_node_id(settings.node_id),
+        directory_id: settings.identity.directory_id,
+    };
+    let identities = PeerIdentities::new(
+        settings.identity.cluster_id.clone(),
+        local_key,
+        security,
+        BTreeMap::new(),
+    );
     let known_members =
         voters.iter().map(|voter| (raft_node_id(voter.id), Member::from(voter))).collect();
     let configured_voters = configured_members(settings);

@@ -59,15 +59,15 @@ impl MembershipDriver {
         let (settings, security) = (&self.settings, self.identities.connection_security());
         let local_id = self.identities.local_key().node_id;
         let is_initial = self.initial_members.contains_key(&local_id);
-        let find_nearby_log = || NearbyLog::find(settings, Some(&settings.cluster_id));
+        let find_nearby_log = || NearbyLog::find(settings, Some(&settings.identity.cluster_id));
         let nearby_log = self.log.is_empty().then(find_nearby_log).flatten();
         let setup = MemberSetup {
             local_id,
             nearby_log: nearby_log.map(|log| log.describe()),
             initial_voter_count: if is_initial { self.initial_members.len() } else { 0 },
-            is_formatted_by_administrator: settings.is_formatted_by_administrator,
+            is_formatted_by_administrator: settings.identity.is_formatted_by_administrator,
             is_expected_to_vote: self.log.last_log_id().is_none()
-                && (is_initial || settings.log_was_lost),
+                && (is_initial || settings.identity.log_was_lost),
             joins_automatically: settings.controller_quorum_auto_join_enable,
             sends_secret: security.sends_secret(),
             leader_wait: quorum_bootstrap::leader_wait_time(settings, security.needs_handshake()),
@@ -226,7 +226,7 @@ impl MembershipDriver {
         asked_members.extend(own.map(|it| Member::from_address(&it.ip().to_string(), it.port())));
         asked_members.extend(voters.values().filter(|_| voters.len() > 1).cloned());
         let text = quorum_bootstrap::voters_text(voters);
-        let log_if_formatted = settings.is_formatted_by_administrator.then_some(log);
+        let log_if_formatted = settings.identity.is_formatted_by_administrator.then_some(log);
         let (responses, mut survey) = tokio::join!(
             query_voters(identities, voters, &text, log_if_formatted),
             known_servers::compare_logs(identities, log, settings, &asked_members)

@@ -101,7 +101,7 @@ pub(crate) fn request_to_add_node(settings: &Settings) -> Result<AddRaftVoterReq
             .with_port(endpoint.port)
     });
     Ok(AddRaftVoterRequest::default()
-        .with_cluster_id(Some(settings.cluster_id.clone().into()))
+        .with_cluster_id(Some(settings.identity.cluster_id.clone().into()))
         .with_timeout_ms(RESPONSE_TIMEOUT.as_millis() as i32)
         .with_voter_id(settings.node_id.0)
         .with_voter_directory_id(own_member.directory_id)

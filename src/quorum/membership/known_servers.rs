@@ -22,8 +22,8 @@ use crate::quorum::peers::hello::{RESPONSE_TIMEOUT, identify_peer};
 use crate::quorum::peers::peer_connection::PeerConnection;
 use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::settings::Settings;
+use crate::settings::listeners::LOCALHOST;
 use crate::settings::listeners::join;
-use crate::sockets::LOCALHOST;
 
 /// Most comparisons at a time.
 const COMPARISONS_MAX: usize = 32;
@@ -141,7 +141,7 @@ pub(super) fn compare_logs(
 ) -> impl Future<Output = ServerSurvey> + Send + use<> {
     let mut servers = configured_servers(settings);
     // Only a recovery excludes directories. After a migration, the earlier controllers are Apache's.
-    if !settings.left_behind.is_empty() {
+    if !settings.identity.left_behind.is_empty() {
         let addresses = addresses_before_recovery(settings, identities.connection_security());
         servers.extend(addresses.iter().map(|(host, port)| Member::from_address(host, *port)));
     }

@@ -42,7 +42,7 @@ pub(crate) fn initial_members(
     settings: &Settings,
     formatted_voters: &[Voter],
 ) -> BTreeMap<u64, Member> {
-    if settings.log_was_lost {
+    if settings.identity.log_was_lost {
         // All of them may have lost their directories, and a new quorum would be another one.
         return BTreeMap::new();
     }
@@ -56,11 +56,12 @@ pub(crate) fn initial_members(
     if let Some(own_member) = members.get_mut(&raft_node_id(settings.node_id))
         && own_member.directory_id.is_nil()
     {
-        own_member.directory_id = settings.directory_id;
+        own_member.directory_id = settings.identity.directory_id;
     }
     let own_member = members.get(&raft_node_id(settings.node_id));
     if members.len() > 1
-        && own_member.is_some_and(|own_member| own_member.directory_id != settings.directory_id)
+        && own_member
+            .is_some_and(|own_member| own_member.directory_id != settings.identity.directory_id)
     {
         // This directory is not the voter's, so it must not begin the log. A leader adds it.
         return BTreeMap::new();
@@ -81,7 +82,7 @@ pub(crate) fn voters_text(members: &BTreeMap<u64, Member>) -> String {
 /// How long this node waits for a leader before it creates a quorum alone: until the others have elected one,
 /// and it has sent some heartbeats.
 pub(super) fn leader_wait_time(settings: &Settings, needs_handshake: bool) -> Duration {
-    if settings.cluster_is_new || settings.listeners.iter().all(Endpoint::is_loopback) {
+    if settings.identity.cluster_is_new || settings.listeners.iter().all(Endpoint::is_loopback) {
         return Duration::ZERO;
     }
     let wait_ms = settings.raft_election_max_ms + 3 * settings.raft_heartbeat_ms;
@@ -125,6 +126,7 @@ pub(super) async fn begin_log(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::settings::NodeIdentity;
 
     #[test]
     fn only_non_loopback_node_of_existing_cluster_waits_for_leader() {
@@ -132,8 +134,15 @@ mod tests {
             let listener =
                 Endpoint { name: "CONTROLLER".to_owned(), host: host.to_owned(), port: 9093 };
             let listeners = vec![listener];
-            !leader_wait_time(&Settings { cluster_is_new, listeners, ..Settings::default() }, true)
-                .is_zero()
+            !leader_wait_time(
+                &Settings {
+                    identity: NodeIdentity { cluster_is_new, ..NodeIdentity::default() },
+                    listeners,
+                    ..Settings::default()
+                },
+                true,
+            )
+            .is_zero()
         };
         assert!(waits("", false));
         assert!(!waits("", true));

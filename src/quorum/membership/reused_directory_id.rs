@@ -10,6 +10,7 @@
 
 use anyhow::{Context, Result};
 
+use crate::entropy::random_source;
 use crate::environment::spawn_blocking;
 use crate::format::lost_log_recovery::renew_directory_id;
 use crate::ids::Uuid;
@@ -18,7 +19,7 @@ use crate::quorum::log::quorum_state::HardState;
 use crate::quorum::member_signs::MemberEvent;
 use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::settings::Settings;
-use crate::time_and_random::{Clock, RandomSource};
+use crate::time_and_random::Clock;
 
 /// With so few voters, the others cannot add one again. They do not have to, because each has all that was committed.
 const TOO_FEW_VOTERS: usize = 2;
@@ -52,7 +53,7 @@ fn needs_new_id(directory_id: Uuid, voters: Option<&[Uuid]>, initial_voter_count
 /// Gives the directory a new id: first on the disk, and then in this process.
 pub(super) async fn renew(identities: &PeerIdentities, settings: &Settings) -> Result<()> {
     let (directory, now) = (settings.metadata_log_dir.clone(), identities.clock().now());
-    let new_id = RandomSource::from_entropy().uuid();
+    let new_id = random_source().uuid();
     let write = move || renew_directory_id(&directory, new_id, now);
     spawn_blocking(write).await.context("the node is stopping")??;
     tracing::warn!(

@@ -3,8 +3,9 @@
 use std::fmt::Write;
 
 use crate::ids::{BrokerId, Voter};
+use crate::settings::listeners::LOCALHOST;
 use crate::settings::listeners::join;
-use crate::sockets::{LOCALHOST, host_name};
+use crate::sockets::host_name;
 
 /// The procedure for a broker that cannot use the listener names or addresses in the log.
 pub(crate) const BROKER_REPAIR_SECTION: &str =

@@ -103,8 +103,9 @@ pub fn accept_loss(settings: &Settings) -> Result<String> {
     let is_only_member = membership.nodes().count() == 1;
     ensure!(
         is_only_member
-            && own_member
-                .is_some_and(|own_member| own_member.matches_directory(settings.directory_id)),
+            && own_member.is_some_and(
+                |own_member| own_member.matches_directory(settings.identity.directory_id)
+            ),
         "{} does not show that node {node} is the only controller, so it must not continue without \
          its votes and entries. {}",
         directory.display(),

@@ -50,7 +50,7 @@ pub fn import_log<L: Into<LoggedBatch>>(
     let term = u64::try_from(epoch).context("a negative epoch")?;
     // If it listens at any free port, no other node has to find it.
     let own_member = local_member(settings, None).unwrap_or_else(|| Member {
-        directory_id: settings.directory_id,
+        directory_id: settings.identity.directory_id,
         endpoints: vec![settings.controller_endpoint().clone()],
     });
     let local_id = raft_node_id(settings.node_id);

@@ -1,13 +1,14 @@
 use std::sync::Arc;
 
 use super::*;
+use crate::clock::SystemClock;
 use crate::ids::{BrokerId, Uuid};
 use crate::quorum::Quorum;
 use crate::quorum::encoding::peer_messages::ReplicaKey;
 use crate::quorum::openraft_types::{EntryPayload, LogEntry, LogId, log_id};
 use crate::security::ConnectionSecurity;
+use crate::settings::NodeIdentity;
 use crate::settings::Settings;
-use crate::time_and_random::SystemClock;
 
 /// The term of node 2, which the tests play.
 const TERM: u64 = 7;
@@ -15,9 +16,12 @@ const TERM: u64 = 7;
 /// Node 1, which knows no voters and waits until a leader calls it.
 async fn start_node(directory: &std::path::Path) -> Quorum {
     let settings = Settings {
+        identity: NodeIdentity {
+            cluster_id: "test-cluster".to_owned(),
+            directory_id: Uuid::from_u128(0x1001),
+            ..NodeIdentity::default()
+        },
         node_id: BrokerId(1),
-        cluster_id: "test-cluster".to_owned(),
-        directory_id: Uuid::from_u128(0x1001),
         metadata_log_dir: directory.to_owned(),
         ..Settings::default()
     };

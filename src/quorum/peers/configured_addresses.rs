@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use crate::ids::{BrokerId, Endpoint};
 use crate::quorum::openraft_types::{Member, raft_node_id};
 use crate::settings::Settings;
-use crate::sockets::{LOCALHOST, host_name};
+use crate::settings::listeners::LOCALHOST;
+use crate::sockets::host_name;
 
 /// This node as a member, with its advertised listeners, otherwise with its address in
 /// `controller.quorum.voters`, otherwise with its listeners. A wildcard address is replaced by the host that
@@ -15,7 +16,7 @@ pub(crate) fn local_member(
     settings: &Settings,
     registered_member: Option<&Member>,
 ) -> Option<Member> {
-    let directory_id = settings.directory_id;
+    let directory_id = settings.identity.directory_id;
     let configured_voters = settings.controller_quorum_voters.iter();
     let mut configured_voters = configured_voters.filter(|(id, ..)| *id == settings.node_id);
     if settings.advertised_listeners.is_empty()
@@ -37,7 +38,8 @@ pub(crate) fn local_member(
             registered_endpoint.endpoints.iter().find(|candidate| candidate.name == endpoint.name)
         });
         // Only here, because a slow name server delays the lookup.
-        let host = resolve_wildcard_host(registered_endpoint, &settings.host_names, host_name());
+        let host =
+            resolve_wildcard_host(registered_endpoint, &settings.identity.host_names, host_name());
         Endpoint { host: host.to_owned(), ..endpoint.clone() }
     };
     let reachable_listeners = controller_listeners.filter(|endpoint| endpoint.port != 0);

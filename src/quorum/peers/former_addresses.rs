@@ -182,7 +182,8 @@ pub(crate) fn addresses_before_recovery<'a>(
     settings: &'a Settings,
     security: &ConnectionSecurity,
 ) -> &'a [Address] {
-    let (addresses, voters) = (&settings.earlier_controllers, &settings.controller_quorum_voters);
+    let (addresses, voters) =
+        (&settings.identity.earlier_controllers, &settings.controller_quorum_voters);
     // A recovery also stores the voters of the file. If the file has none of them any more, the
     // disk may be a clone, and the original cluster may run at these addresses.
     let may_be_clone = !voters.is_empty()
@@ -223,6 +224,7 @@ async fn write_addresses(path: PathBuf, text: String) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::settings::NodeIdentity;
 
     fn node_with_file(hosts: &[&str]) -> FormerAddresses {
         FormerAddresses::load(&settings_with_voters(hosts))
@@ -294,7 +296,10 @@ mod tests {
             (&["x"], 0),
         ] {
             let earlier_controllers = ["a", "b", "c"].map(|host| (host.to_owned(), 9093)).to_vec();
-            let settings = Settings { earlier_controllers, ..settings_with_voters(file) };
+            let settings = Settings {
+                identity: NodeIdentity { earlier_controllers, ..NodeIdentity::default() },
+                ..settings_with_voters(file)
+            };
             let addresses = addresses_before_recovery(&settings, &ConnectionSecurity::none());
             assert_eq!(addresses.len(), called_count, "{file:?}");
         }

@@ -13,6 +13,7 @@ use super::identity_check::{ExcludedDirectories, IdentityCheck};
 use super::old_releases::OldReleases;
 use super::peer_reply::PeerReply;
 use super::round_trips::RoundTrips;
+use crate::clock::SystemClock;
 use crate::ids::{Uuid, VotingStatus};
 use crate::locks::lock;
 use crate::observations::quorum_observation::QuorumObservation;
@@ -24,7 +25,6 @@ use crate::quorum::local_membership::KnownMembership;
 use crate::quorum::member_signs::{MemberEvent, QuorumSigns};
 use crate::quorum::openraft_types::{Member, Membership};
 use crate::security::ConnectionSecurity;
-use crate::time_and_random::SystemClock;
 
 /// Clones share one state.
 #[derive(Clone, Debug)]

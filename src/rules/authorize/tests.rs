@@ -291,15 +291,15 @@ fn authorization_is_fast_with_many_acls() {
     fixture.settings.allow_everyone_if_no_acl_found = true;
     let ctx = fixture.decision_context(0);
     let authorizer = RequestAuthorizer::of(&ctx, ApiKey::Metadata);
-    let clock = crate::time_and_random::SystemClock::new();
-    let start = clock.ticks();
+    #[expect(clippy::disallowed_methods, reason = "a search of all entries must fail the test")]
+    let start = std::time::Instant::now();
     let allowed_count = (0..1_000).filter(|i| {
         let name = format!("topic-{}{}", i * 7, "x".repeat(200));
         authorizer.may(AclOperation::Read, AclResource::Topic(&name))
     });
     assert!(allowed_count.count() > 300);
     // Over all entries it would take minutes.
-    let elapsed_ms = clock.ticks().ms_since(start);
+    let elapsed_ms = start.elapsed().as_millis();
     assert!(elapsed_ms < 5_000, "{elapsed_ms} ms");
 }
 

@@ -43,7 +43,7 @@ impl<'a> BrokerValues<'a> {
         Self {
             files: view.broker_files.current(),
             local_file: ConfigLayers { given, is_kafka_3_9, ..ConfigLayers::default() },
-            is_file_of_brokers: view.quorum.node_id < 0,
+            is_file_of_brokers: view.quorum.observes_apache(),
             ..Self::without_files(view.image)
         }
     }

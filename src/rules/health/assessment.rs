@@ -10,6 +10,7 @@ use super::controller_problems::ControllerProblems;
 use super::diagnosis::Diagnosis;
 use super::evidence::HealthEvidence;
 use super::notes::{HealthNote, NoteKind, incomplete_topics};
+use super::problem_kinds::HealthClaim;
 use super::problem_kinds::ProblemKind;
 use super::remedies::AdvisedRemedy;
 use super::remedy_actions::RemedyAction;
@@ -23,17 +24,6 @@ use crate::rules::authorize::{AclOperation, AclResource, RequestAuthorizer};
 /// A question about the health waits no longer than this for evidence that is due. Heartbeats are 2 s apart by default, and a
 /// broker may first ask a follower.
 pub(crate) const EVIDENCE_WAIT_MS_MAX: Millis = 5_000;
-
-/// What "healthy" says. The first comment of `health.rs` has the evidence for each.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum HealthClaim {
-    ActiveLeader,
-    VotersFollow,
-    VotersHaveNoFault,
-    BrokersWork,
-    PartitionsAreInSync,
-    OperationsWork,
-}
 
 /// What the evidence says about a claim.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use expect_test::expect;
 use super::assessment::ClaimState;
 use super::tests::{format_problems, healthy_cluster, replica_state};
 use super::*;
-use crate::ids::{BrokerId, ConfigResource, ReplicaState};
+use crate::ids::{BrokerId, ReplicaState};
 use crate::observations::node_findings::NodeFinding;
 use crate::observations::quorum_observation::{PeerContact, QuorumObservation};
 use crate::rules::leader_soft_state::ElectionState;
@@ -73,24 +73,6 @@ pub(crate) fn assess_elections(cluster: &TestCluster) -> (HealthAssessment, Vec<
 
 pub(super) fn note_texts(assessment: &HealthAssessment) -> Vec<String> {
     assessment.notes().iter().map(HealthNote::full_text).collect()
-}
-
-/// Broker 3 has crashed, and brokers 1 and 6 are silent. Brokers 3 and 6 are a whole rack.
-pub(crate) fn assess_three_brokers_down() -> HealthAssessment {
-    let mut cluster = TestCluster::new()
-        .with_racks(&["a", "b", "c", "a", "b", "c"])
-        .with_topic("clickstream", &[&[1, 3, 6][..]; 12])
-        .with_topic("payments.authorized", &[&[1, 2, 3][..]; 12])
-        .with_config(ConfigResource::topic("payments.authorized"), "min.insync.replicas", "2")
-        .with_fenced_brokers(&[1, 3, 6]);
-    cluster.quorum = healthy_cluster().quorum;
-    for index in 0..12 {
-        cluster = cluster
-            .with_partition_state("clickstream", index, &[], -1, &[1, 3, 6])
-            .with_partition_state("payments.authorized", index, &[2], 2, &[]);
-    }
-    let crashed = cluster.image.broker(BrokerId(3)).unwrap();
-    assess_after(&cluster, |it| it.brokers.ended_processes = [(crashed.id, crashed.epoch)].into())
 }
 
 fn open_claims(assessment: &HealthAssessment) -> Vec<String> {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::partition_problems::ReplicationLink;
 use super::recent_events::RecentEvents;
 use super::refusals::refused_broker_ids;
-use super::{HealthEvidence, NodeReport, is_observer};
+use super::{HealthEvidence, NodeReport};
 use crate::ids::{BrokerEpoch, BrokerId, Millis};
 use crate::image::Image;
 use crate::rules::maintenance::broker_reliability::report_timeout_ms;
@@ -196,7 +196,7 @@ fn unconfirmed_brokers(
     let confirmed_brokers: BTreeSet<BrokerId> = if evidence.receives_heartbeats {
         let heartbeats = evidence.heartbeat_times.iter();
         heartbeats.filter(|(_, time)| is_recent(**time)).map(|(id, _)| *id).collect()
-    } else if is_observer(view) && view.quorum.active {
+    } else if view.quorum.observes_apache() && view.quorum.active {
         let rows = all_evidence.replicas.iter();
         rows.filter(|row| is_recent(row.last_fetch_ms)).map(|row| row.id).collect()
     } else {

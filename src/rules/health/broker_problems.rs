@@ -11,7 +11,7 @@ use super::partition_problems::{MissingReplicas, NamedPartitions, failed_log_dir
 use super::problem_kinds::ProblemKind::{self, *};
 use super::remedies::{Remedy, fill_template, sentence_about};
 use super::remedy_actions::RemedyAction::{self, *};
-use super::{HealthEvidence, NAMED_MAX, NodeReport, is_observer};
+use super::{HealthEvidence, NAMED_MAX, NodeReport};
 use crate::ids::{BrokerId, is_loopback};
 use crate::image::{BrokerRegistration, Image, PartitionCursor, PartitionView};
 use crate::rules::stand_in_brokers::is_stand_in;
@@ -38,7 +38,7 @@ impl<'a> BrokerProblems<'a> {
             evidence,
             faults,
             loopback_brokers,
-            has_commands: !is_observer(view),
+            has_commands: !view.quorum.observes_apache(),
         }
     }
 

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::assessment::EVIDENCE_WAIT_MS_MAX;
 use super::diagnosis::Diagnosis;
 use super::evidence::HealthEvidence;
+use super::moved_controller;
 use super::notes::{HealthNote, NoteKind};
 use super::problem_kinds::ProblemKind::*;
 use super::remedies::{fill_template, sentence_about};
 use super::remedy_actions::RemedyAction::{self, *};
-use super::{is_observer, moved_controller};
 use crate::ids::{BrokerId, Millis, QuorumView, ReplicaState};
 use crate::observations::quorum_observation::{HOW_TO_BEGIN_AGAIN, PeerContact};
 
@@ -57,7 +57,7 @@ impl<'a> ControllerProblems<'a> {
     /// `None`: Apache's controllers send no reports, so an observer does not make this claim.
     pub(super) fn have_all_reported(&self) -> Option<bool> {
         let has_reported = |id| self.evidence.reports.iter().any(|it| it.id() == id);
-        (!is_observer(&self.evidence.view))
+        (!self.evidence.view.quorum.observes_apache())
             .then(|| self.quorum.voters.iter().all(|it| has_reported(it.id)))
     }
 
@@ -73,7 +73,7 @@ impl<'a> ControllerProblems<'a> {
         let evidence = self.evidence;
         let is_migrated = evidence.view.image.features().handed_over_by().is_some();
         let lacks_leader =
-            self.quorum.leader.is_none() && !is_migrated && !is_observer(&evidence.view);
+            self.quorum.leader.is_none() && !is_migrated && !evidence.view.quorum.observes_apache();
         let unreported = self.evidence.unreported_ms.iter();
         let (overdue, awaited): (BTreeMap<BrokerId, Millis>, _) =
             unreported.partition(|(_, ms)| **ms > REPORT_AGE_MS_MAX);
@@ -95,7 +95,7 @@ impl<'a> ControllerProblems<'a> {
             NoLeader.when(lacks_leader).map(|it| self.explain_missing_leader(it)),
             self.evidence.is_leader_unreachable.then(|| unreachable_leader(self.quorum.leader)),
             evidence.divergence.map(|text| {
-                let problem = match is_observer(&evidence.view) {
+                let problem = match evidence.view.quorum.observes_apache() {
                     true => StaleObserver.of(1, []).advise(CheckControllers),
                     false => {
                         DivergedControllers.of(1, []).advise(CompareControllers).advise(KeepOneLog)
@@ -194,7 +194,7 @@ impl<'a> ControllerProblems<'a> {
 
     fn offline_controllers(&self, ids: &[BrokerId]) -> Option<Diagnosis> {
         let problem = self.explain_absence(OfflineControllers.of_nodes(ids.to_vec())?, ids);
-        let has_commands = !is_observer(&self.evidence.view);
+        let has_commands = !self.evidence.view.quorum.observes_apache();
         let lost = ids.iter().copied().filter(|id| has_commands && self.may_have_lost_data(*id));
         Some(
             problem

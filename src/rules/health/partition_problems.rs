@@ -17,12 +17,12 @@ use crate::rules::{DecisionContext, ReadContext};
 use crate::text_escaping::escape_line;
 use crate::time_and_random::Ticks;
 
+use super::NAMED_MAX;
 use super::diagnosis::Diagnosis;
 use super::election_waits::ElectionWaits;
 use super::problem_kinds::ProblemKind;
 use super::remedy_actions::RemedyAction::{CheckLogDirs, ReplaceBrokerDisk};
 use super::throttled_replicas::ThrottledReplicas;
-use super::{NAMED_MAX, is_observer};
 
 /// The ids of the failed log directories that have replicas, by broker.
 pub type FailedLogDirs = BTreeMap<BrokerId, BTreeSet<Uuid>>;
@@ -106,7 +106,7 @@ impl PartitionProblems {
         // Other nodes know only Kafka's rules. Those are all that Apache's controllers have.
         let eligibility = LeaderEligibility::of(&ctx);
         let eligibility = if has_state { eligibility } else { eligibility.without_comparison() };
-        let is_informed = has_state || is_observer(view);
+        let is_informed = has_state || view.quorum.observes_apache();
         let active_brokers = view.image.brokers().filter(|broker| broker.is_active());
         let active_brokers: HashMap<_, _, FxBuildHasher> =
             active_brokers.map(|it| (it.id, it)).collect();

@@ -1,7 +1,17 @@
 //! The kinds of problems: the name, the severity, the claim that it concerns, and the texts that need no evidence.
 
 use super::ProblemSeverity;
-use super::assessment::HealthClaim;
+
+/// What "healthy" says. The first comment of `health.rs` has the evidence for each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum HealthClaim {
+    ActiveLeader,
+    VotersFollow,
+    VotersHaveNoFault,
+    BrokersWork,
+    PartitionsAreInSync,
+    OperationsWork,
+}
 
 /// A problem can cause those of the later levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

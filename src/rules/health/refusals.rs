@@ -169,7 +169,7 @@ fn refused_brokers(evidence: &HealthEvidence<'_>, ids: &BTreeSet<BrokerId>) -> O
     for id in ids {
         brokers_by_cause.entry(refusal_cause(evidence, *id)?).or_default().push(*id);
     }
-    let own_id = &evidence.view.settings.cluster_id;
+    let own_id = &evidence.view.settings.identity.cluster_id;
     for (cause, ids) in brokers_by_cause.into_iter().take(NAMED_MAX) {
         problem = match cause {
             RefusalCause::Lockout { text, command } => {

@@ -8,11 +8,11 @@ use std::cell::{Cell, OnceCell};
 use std::sync::Arc;
 
 use super::broker_reliability::{RequestMark, check_broker};
+use crate::ids::PartitionKey;
 use crate::ids::{BrokerId, TopicId};
 use crate::image::{Image, PartitionView, TopicView};
 use crate::records::Record;
 use crate::rules::leader_eligibility::LeaderEligibility;
-use crate::rules::moves::PartitionKey;
 use crate::rules::partition_change::{Election, PartitionChange};
 use crate::rules::periodic_tasks::ELECTIONS_PER_RUN_MAX;
 use crate::rules::policy::TopicPolicy;

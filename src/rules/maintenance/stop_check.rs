@@ -345,7 +345,7 @@ impl UndecidedPartitions {
     fn message(&self, view: &ReadContext<'_>) -> Option<String> {
         let broker = self.unknown_broker?;
         // An observer is not a member of the quorum.
-        let alternative = match view.quorum.node_id < 0 {
+        let alternative = match view.quorum.observes_apache() {
             true => "Give `yakt` the properties file of a broker instead of addresses",
             false => "Correct the cause that `yakt doctor` shows on the active controller",
         };

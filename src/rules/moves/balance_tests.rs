@@ -7,11 +7,12 @@ use proptest::test_runner::RngSeed;
 
 use super::intent::{Decommission, MoveIntent, RebalanceLimits};
 use super::planner::{self, MovePlan};
+use super::removal::has_operation;
 use super::report::MoveState;
 use super::scheduler::MoveScheduler;
 use super::summary::MoveSummary;
 use super::tests::{MB, Operation, reported_sizes};
-use super::{MoveContext, has_operation, removal_records};
+use super::{MoveContext, removal_records};
 use crate::api::yakt_only::MovesAction;
 use crate::ids::{BrokerId, ConfigResource, Uuid};
 use crate::records::{BrokerRegistrationChangeRecord, PartitionChangeRecord};

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use super::model::ClusterModel;
 use super::report::{MoveState, size_text};
-use super::{MoveContext, throttles};
+use super::{MoveContext, partition_name, throttles};
 use crate::ids::BrokerId;
 use crate::rules::new_partitions::has_uncordoned_dirs;
 use crate::text_phrases::{count_text, first_ids};
@@ -125,6 +126,13 @@ pub(super) fn unusable_broker_notes(ctx: &MoveContext<'_>) -> Vec<String> {
     let omitted_count = down_brokers.len().saturating_sub(LISTED_BROKERS_MAX);
     notes.extend((omitted_count > 0).then(|| format!("The same holds for {omitted_count} more")));
     notes
+}
+
+/// `a-0, a-1, a-2, …`.
+pub(super) fn format_partitions(model: &ClusterModel<'_>, partitions: &[u32]) -> String {
+    format_names(
+        partitions.iter().map(|partition| partition_name(model.partition_view(*partition))),
+    )
 }
 
 /// The first names, and `…` if there are more.

@@ -11,14 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::balance_leaders::balance_leaders;
 use super::intent::Decommission;
 use super::model::{ClusterModel, Measure};
-use super::notes::format_names;
+use super::notes::format_partitions;
 use super::planned_move::PlannedMove;
 use super::rack_spread::RackLoss;
 use super::report::size_text;
-use super::{
-    MoveContext, PartitionKey, balance, partition_key, partition_name, replication_factor,
-    unevenness,
-};
+use super::{MoveContext, PartitionKey, balance, partition_key, replication_factor, unevenness};
 use crate::ids::{BrokerId, TopicId};
 use crate::image::PartitionView;
 use crate::rules::leader_eligibility::offline_replicas;
@@ -332,13 +329,6 @@ fn describe_obstacle(
     };
     let count = count_text(partitions.len(), "replica");
     format!("{count} of broker {} cannot move ({names}): {reason}", broker.0)
-}
-
-/// `a-0, a-1, a-2, …`.
-pub(super) fn format_partitions(model: &ClusterModel<'_>, partitions: &[u32]) -> String {
-    format_names(
-        partitions.iter().map(|partition| partition_name(model.partition_view(*partition))),
-    )
 }
 
 fn describe_rack_loss(ctx: &MoveContext<'_>, broker: BrokerId, loss: RackLoss) -> String {

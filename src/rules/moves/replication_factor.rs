@@ -10,7 +10,7 @@ use super::MoveContext;
 use super::balance_topics::TopicSpread;
 use super::intent::FactorChange;
 use super::model::{ClusterModel, Measure};
-use super::planner::format_partitions;
+use super::notes::format_partitions;
 use crate::rules::leader_eligibility::offline_replicas;
 use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 use crate::text_phrases::{count_text, first_ids};

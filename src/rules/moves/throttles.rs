@@ -14,12 +14,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::intent::{MoveIntent, SAVED_RATES};
-use super::{config_change, wait_reasons};
 use crate::ids::{BrokerId, ConfigKind, ConfigResource, PartitionIndex};
 use crate::image::{Image, Partition, PartitionView};
 use crate::records::Record;
 use crate::rules::configs::alter::TEXT_BYTES_MAX;
-use crate::rules::stored_features::StoredState;
+use crate::rules::leader_eligibility::is_online;
+use crate::rules::stored_features::{StoredState, config_change};
 use crate::text_normalization::list;
 
 /// The rate in bytes per second unless the operator names one: the example of Kafka's manual.
@@ -66,7 +66,7 @@ impl<'a> ThrottleLists<'a> {
     /// the leader's side is left out while an old replica catches up. The new replicas stay throttled.
     pub fn throttle(&mut self, topic: &'a str, partition: &Partition) {
         let is_old = |broker: &&BrokerId| !partition.adding.contains(broker);
-        let is_recovering = wait_reasons::recovering_replica(self.image, partition).is_some();
+        let is_recovering = recovering_replica(self.image, partition).is_some();
         let old_replicas = partition.replicas.iter().filter(is_old).filter(|_| !is_recovering);
         self.replace_entries(
             topic,
@@ -139,6 +139,17 @@ impl<'a> ThrottleLists<'a> {
             .or_insert_with(|| stored_entries(self.image, topic, key))
             .as_mut()
     }
+}
+
+/// An old replica that is out of sync although its broker and its directory work.
+pub(super) fn recovering_replica(image: &Image, partition: &Partition) -> Option<BrokerId> {
+    let is_healthy = |id: BrokerId| {
+        let broker = image.broker(id).filter(|broker| broker.is_active());
+        broker.zip(partition.directory(id)).is_some_and(|(broker, dir)| is_online(broker, dir))
+    };
+    let old_replicas =
+        partition.replicas.iter().copied().filter(|id| !partition.adding.contains(id));
+    old_replicas.filter(|id| !partition.isr.contains(id)).find(|id| is_healthy(*id))
 }
 
 /// The index under which the earlier entries of this partition are saved.

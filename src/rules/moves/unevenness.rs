@@ -6,7 +6,7 @@ use super::balance::LoadBand;
 use super::balance_topics::TopicSpread;
 use super::model::{ClusterModel, Measure};
 use super::notes::format_names;
-use super::planner::format_partitions;
+use super::notes::format_partitions;
 use super::report::size_text;
 use super::{MoveContext, partition_name};
 use crate::image::PartitionView;

@@ -15,8 +15,7 @@ use super::intent::MoveIntent;
 use super::planned_move::PlannedMove;
 use super::{partition_name, rack_spread};
 use crate::ids::BrokerId;
-use crate::image::{Image, Partition, PartitionView};
-use crate::rules::leader_eligibility::is_online;
+use crate::image::{Image, PartitionView};
 use crate::rules::maintenance::broker_reliability::BrokerDoubt;
 use crate::rules::maintenance::demotions::Demotions;
 use crate::rules::maintenance::min_isr_lookup::{MIN_ISR_REMEDY, MinIsrLookup};
@@ -237,17 +236,6 @@ fn check_replica_counts(
     if partition.isr_count() < min_isr && !planned_move.changes_factor() {
         return Err(MoveDelay::UnderMinIsr);
     }
-    recovering_replica(image, &partition.to_owned())
+    super::throttles::recovering_replica(image, &partition.to_owned())
         .map_or(Ok(()), |id| Err(MoveDelay::CatchingUp(id)))
-}
-
-/// An old replica that is out of sync although its broker and its directory work.
-pub(super) fn recovering_replica(image: &Image, partition: &Partition) -> Option<BrokerId> {
-    let is_healthy = |id: BrokerId| {
-        let broker = image.broker(id).filter(|broker| broker.is_active());
-        broker.zip(partition.directory(id)).is_some_and(|(broker, dir)| is_online(broker, dir))
-    };
-    let old_replicas =
-        partition.replicas.iter().copied().filter(|id| !partition.adding.contains(id));
-    old_replicas.filter(|id| !partition.isr.contains(id)).find(|id| is_healthy(*id))
 }

@@ -389,7 +389,7 @@ fn policy_warnings(view: &ReadContext<'_>, policy: &TopicPolicy) -> Vec<String> 
         return Vec::new();
     }
     let apache_warning = "Apache Kafka's controllers enforce neither rules nor protection.";
-    let apache_warning = (view.quorum.node_id < 0).then(|| apache_warning.to_owned());
+    let apache_warning = view.quorum.observes_apache().then(|| apache_warning.to_owned());
     let unreadable = policy.unreadable.iter();
     let unreadable =
         unreadable.map(|(key, reason)| format!("The entry {key} is not enforced: {reason}"));

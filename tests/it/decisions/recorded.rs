@@ -14,6 +14,7 @@ use yakt::image::Image;
 use yakt::records::Record;
 use yakt::records::batch::{Batch, CutTail};
 use yakt::rules::{Caller, DecisionContext, LeaderSoftState, ReadContext};
+use yakt::settings::NodeIdentity;
 use yakt::settings::Settings;
 use yakt::time_and_random::{RandomSource, Ticks};
 
@@ -240,8 +241,11 @@ fn recorded_settings() -> Settings {
     ];
     let properties = properties.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
     Settings {
+        identity: NodeIdentity {
+            cluster_id: "CNi-Mi4bQci9gi1TsXKryQ".to_owned(),
+            ..NodeIdentity::default()
+        },
         node_id: BrokerId(3000),
-        cluster_id: "CNi-Mi4bQci9gi1TsXKryQ".to_owned(),
         ..Settings::from_given(properties).unwrap()
     }
 }

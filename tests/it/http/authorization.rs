@@ -8,6 +8,7 @@ use jsonwebtoken::{Algorithm, EncodingKey};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use serde_json::{Value, json};
 use tokio::time::Instant;
+use yakt::clock::SystemClock;
 use yakt::controller::BoxedFuture;
 use yakt::controller::leader_router::RemoteLeader;
 use yakt::http;
@@ -17,7 +18,7 @@ use yakt::refusal;
 use yakt::rules::authorize::AclOperation;
 use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
-use yakt::time_and_random::{Clock, SystemClock};
+use yakt::time_and_random::Clock;
 
 use super::client::{self, Client, HttpResponse, send_raw_request};
 use super::metrics::consume_quota;

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
 use yakt::api::{ApiResult, WriteRequest, erase};
+use yakt::clock::SystemClock;
 use yakt::controller::cluster_health_monitor::HealthMonitor;
 use yakt::controller::event_loop::ControllerLoop;
 use yakt::controller::leader_router::{AsyncApiHandler, KafkaRequest, LeaderRouter, RemoteLeader};
@@ -28,9 +29,10 @@ use yakt::records::batch::Batch;
 use yakt::refusal::{self, Refusal};
 use yakt::rules::Caller;
 use yakt::security::ConnectionSecurity;
+use yakt::settings::NodeIdentity;
 use yakt::settings::Settings;
 use yakt::settings::listeners::HttpListener;
-use yakt::time_and_random::{Clock, RandomSource, SystemClock};
+use yakt::time_and_random::{Clock, RandomSource};
 
 use super::client::Client;
 
@@ -136,9 +138,8 @@ pub(super) fn follower_context_with_settings(
 
 fn test_settings(edit: impl FnOnce(&mut Settings)) -> Settings {
     let mut settings = Settings {
-        cluster_id: "a cluster".to_owned(),
-        yakt_http_listeners: vec![HttpListener::plain("127.0.0.1", 0)],
-        // Nothing is written but what a test asks for, however long it takes.
+        identity: NodeIdentity { cluster_id: "a cluster".to_owned(), ..NodeIdentity::default() },
+        yakt_http_listeners: vec![HttpListener::plain("127.0.0.1", 0)], // Nothing is written but what a test asks for, however long it takes.
         metadata_max_idle_interval_ms: 0,
         ..Settings::default()
     };
@@ -166,8 +167,12 @@ fn http_context(
     remote_leader: Arc<dyn RemoteLeader>,
 ) -> HttpContext {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
-    let fetch_server =
-        FetchServer::new(state_receiver.clone(), Arc::clone(&clock), &settings.cluster_id, 2_000);
+    let fetch_server = FetchServer::new(
+        state_receiver.clone(),
+        Arc::clone(&clock),
+        &settings.identity.cluster_id,
+        2_000,
+    );
     let settings = Arc::new(settings);
     let leader = LeaderRouter {
         moves: MoveService::new(Arc::clone(&clock), None),

@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use yakt::rules::authorize::AclOperation;
 use yakt::rules::derive_scram_keys::ScramHash;
+use yakt::settings::NodeIdentity;
 use yakt::settings::Settings;
 
 use super::node::Node;
@@ -28,7 +29,10 @@ pub(super) fn settings_from_lines(lines: &str) -> Settings {
     let entries = text.lines().filter_map(|line| line.split_once('='));
     let properties = entries.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     let settings = Settings::from_given(properties).expect("valid");
-    Settings { cluster_id: "a cluster".to_owned(), ..settings }
+    Settings {
+        identity: NodeIdentity { cluster_id: "a cluster".to_owned(), ..settings.identity.clone() },
+        ..settings
+    }
 }
 
 /// A header's value.

@@ -365,7 +365,7 @@ async fn voter_with_new_directory_id_is_unready() {
     .await;
     let client = Client::connect(node.address()).await;
     for (directory_id, status) in
-        [(Uuid::from_u128(99), 503), (node.context.settings.directory_id, 200)]
+        [(Uuid::from_u128(99), 503), (node.context.settings.identity.directory_id, 200)]
     {
         node.state_sender.send_modify(|state| {
             Arc::make_mut(&mut Arc::make_mut(state).quorum.voters)[0].directory_id = directory_id;

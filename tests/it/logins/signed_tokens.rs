@@ -11,7 +11,8 @@ use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use serde_json::json;
 use testkit::node::Node;
 use tokio::net::TcpListener;
-use yakt::time_and_random::{Clock, SystemClock};
+use yakt::clock::SystemClock;
+use yakt::time_and_random::Clock;
 
 use super::Quorum;
 

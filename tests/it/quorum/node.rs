@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::timeout;
+use yakt::clock::SystemClock;
 use yakt::controller::{Proposal, ProposalOutcome, QuorumEvent};
 use yakt::feed::PublishedState;
 use yakt::ids::{Epoch, Uuid};
@@ -14,7 +15,7 @@ use yakt::records::batch::Batch;
 use yakt::records::{Record, TopicRecord};
 use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
-use yakt::time_and_random::{Clock, SystemClock};
+use yakt::time_and_random::Clock;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 

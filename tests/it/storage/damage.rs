@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use yakt::clock::SystemClock;
 use yakt::controller::RaftClient;
 use yakt::image::Image;
 use yakt::quorum::Quorum;
 use yakt::records::NoOpRecord;
 use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
-use yakt::time_and_random::SystemClock;
 
 use super::storage_settings;
 use crate::quorum::node::{Decider, Node};

@@ -27,6 +27,7 @@ use yakt::controller::{ChangeSource, ProposalOutcome, QuorumEvent};
 use yakt::ids::{BrokerId, Endpoint, Uuid, Voter};
 use yakt::image::Image;
 use yakt::rules::{BrokerFetch, Caller, DisconnectedBroker};
+use yakt::settings::NodeIdentity;
 use yakt::settings::Settings;
 use yakt::time_and_random::{RandomSource, Ticks};
 
@@ -50,7 +51,7 @@ pub(super) struct LeaderFixture {
 impl LeaderFixture {
     pub(super) fn new() -> Self {
         let settings = Settings {
-            cluster_id: "story".to_owned(),
+            identity: NodeIdentity { cluster_id: "story".to_owned(), ..NodeIdentity::default() },
             metadata_max_idle_interval_ms: 0,
             ..security::security_settings()
         };

@@ -10,6 +10,7 @@ use yakt::controller::forwarded_request_codec::CALL_KEY;
 use yakt::ids::ApiKey;
 use yakt::metrics::CloseReason;
 use yakt::refusal;
+use yakt::settings::NodeIdentity;
 use yakt::settings::Settings;
 
 use super::apis::api;
@@ -134,7 +135,10 @@ async fn envelope_on_follower_returns_not_controller() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn follower_forwards_request_and_relays_response() {
-    let settings = Settings { cluster_id: "one".to_owned(), ..Settings::default() };
+    let settings = Settings {
+        identity: NodeIdentity { cluster_id: "one".to_owned(), ..NodeIdentity::default() },
+        ..Settings::default()
+    };
     let follower = Server::with_state(settings.clone(), state_with_leader(3001)).await;
     let leader_server = Server::with_state(settings, state_with_leader(3000)).await;
     // What the follower sends is what the leader understands: carried by hand here.
@@ -254,7 +258,10 @@ async fn empty_leader_response_becomes_unknown_outcome() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn forwarded_garbage_closes_peer_connection() {
-    let settings = Settings { cluster_id: "one".to_owned(), ..Settings::default() };
+    let settings = Settings {
+        identity: NodeIdentity { cluster_id: "one".to_owned(), ..NodeIdentity::default() },
+        ..Settings::default()
+    };
     let server = Server::with_state(settings, state_with_leader(3000)).await;
     let mut other_cluster = BytesMut::new();
     other_cluster.put_slice(b"\0\x03two\0\0\0\0\0\0\xff\xff\0\x40\0\0\0\0\0\x09\0");

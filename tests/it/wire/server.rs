@@ -14,6 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, oneshot, watch};
 use yakt::api::{AnyResponse, AnyWriteRequest, ApiResult};
+use yakt::clock::SystemClock;
 use yakt::controller::forwarded_request_codec::CALL_KEY;
 use yakt::controller::large_reads::SMALL_READ_ITEMS_MAX;
 use yakt::controller::leader_router::{AsyncApiHandler, KafkaRequest, LeaderRouter, RemoteLeader};
@@ -33,7 +34,7 @@ use yakt::rules::{
 };
 use yakt::security::ConnectionSecurity;
 use yakt::settings::Settings;
-use yakt::time_and_random::{Clock, RandomSource, SystemClock, Ticks};
+use yakt::time_and_random::{Clock, RandomSource, Ticks};
 use yakt::wire::connection_limits::ConnectionLimits;
 use yakt::wire::context::{PeerRequest, PeerRequestHandler, WireContext};
 use yakt::wire::dispatch::Dispatcher;

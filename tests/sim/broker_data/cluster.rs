@@ -1,5 +1,6 @@
 //! The controller and the time.
 
+use crate::settings::NodeIdentity;
 use std::any::Any;
 use std::sync::{Arc, mpsc};
 
@@ -143,7 +144,7 @@ impl Cluster {
 
     fn start(schedule: &Schedule, variant: Variant) -> Self {
         let mut settings = Settings {
-            cluster_id: CLUSTER_ID.to_owned(),
+            identity: NodeIdentity { cluster_id: CLUSTER_ID.to_owned(), ..NodeIdentity::default() },
             node_id: CONTROLLER_ID,
             broker_session_timeout_ms: SESSION_TIMEOUT_MS,
             metadata_max_idle_interval_ms: 0,

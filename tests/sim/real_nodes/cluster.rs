@@ -21,7 +21,7 @@ use super::hosts::{Host, PORT};
 use super::process::Process;
 use super::safety::Observations;
 use super::world::{self, Outcome};
-use crate::cli::load_settings_without_environment;
+use crate::embedded::load_settings_without_environment;
 use crate::feed::PublishedState;
 use crate::http::{self, HttpContext};
 use crate::ids::Uuid;
@@ -343,7 +343,7 @@ pub(super) async fn run_node(
     let mut settings = load_settings_without_environment(&[properties, &[log_dirs]].concat())?;
     let opened_directory = open_directory(&mut settings, Some(CLUSTER_ID), None)?;
     adjust(&mut settings);
-    let directory_id = settings.directory_id;
+    let directory_id = settings.identity.directory_id;
     lock(observations).directory_ids.insert(host, directory_id);
     let node = RunningNode::start(settings, opened_directory).await?;
     let (quorum, mut state) = node.quorum_and_state();

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::Findings;
+use crate::client::broker_files::BrokerFiles;
 use crate::image::Image;
-use crate::node::BrokerFiles;
 use crate::node::ineffective_settings::{overridden_in_broker_files, overridden_in_own_file};
 use crate::rules::configs::overridden_settings::postpone_if_replicas_are_missing;
 use crate::settings::Settings;

@@ -8,9 +8,9 @@ use crate::api::auto_topic_creation::{
 };
 use crate::api::internal_topics::InternalTopic;
 use crate::client::broker_client::{BrokerConnector, NO_CONNECTIONS};
+use crate::client::broker_files::BrokerFiles;
 use crate::client::coordinator_requests::check_request_is_allowed;
 use crate::image::Image;
-use crate::node::BrokerFiles;
 use crate::node::creation_settings::{ask_any_broker, creation_settings, unknown_files_cause};
 use crate::rules::configs::broker_values::unfenced_kafka_brokers;
 use crate::settings::Settings;

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::client::quorum_description::QuorumDescription;
+use crate::clock::SystemClock;
 use crate::feed::PublishedState;
 use crate::feed::metadata_log::MetadataLog;
 use crate::ids::{Millis, NO_BROKER, QuorumView, ReplicaState};
@@ -17,7 +18,7 @@ use crate::image::Image;
 use crate::locks::lock;
 use crate::observations::NodeObservations;
 use crate::observations::observer_report::ObserverReport;
-use crate::time_and_random::{Clock, SystemClock};
+use crate::time_and_random::Clock;
 
 /// A state that was not confirmed for longer is outdated. It is below the time after which a silent voter is a problem.
 const AGE_MS_MAX: Millis = 3_000;

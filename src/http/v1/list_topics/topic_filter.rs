@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use super::topic_lister::{TopicLister, parse_number, replication_factor};
 use super::{SizeSourcesJson, TOPICS_MAX, TopicsJson, TopicsQuery};
-use crate::http::broker_configs::{BrokerFiles, InheritedConfigs, brokers_with_unknown_file};
+use crate::client::broker_files::BrokerFiles;
+use crate::http::broker_configs::{InheritedConfigs, brokers_with_unknown_file};
 use crate::http::extractors::parse_flag;
 use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ItemBudget};
 use crate::http::response::HttpError;

@@ -1,6 +1,7 @@
 use std::sync::Arc;
 
 use super::*;
+use crate::clock::SystemClock;
 use crate::controller::{Proposal, RaftClient};
 use crate::ids::{BrokerId, Uuid, VotingStatus};
 use crate::quorum::encoding::byte_reader::ByteReader;
@@ -10,8 +11,8 @@ use crate::real_nodes_sim::scenarios::quorum_access::{simulate_quorum, wait_unti
 use crate::records::batch::Batch;
 use crate::records::{NoOpRecord, PartitionRecord, Record, TopicRecord};
 use crate::security::ConnectionSecurity;
+use crate::settings::NodeIdentity;
 use crate::settings::Settings;
-use crate::time_and_random::SystemClock;
 
 const YEAR_MS: i64 = 365 * 86_400_000;
 
@@ -133,8 +134,8 @@ fn nodes_hash_the_same_offset_while_the_log_grows() {
 /// Starts a quorum of one, and waits until it leads.
 async fn start_alone(directory: &std::path::Path) -> Quorum {
     let settings = Settings {
+        identity: NodeIdentity { directory_id: Uuid::from_u128(0x1001), ..NodeIdentity::default() },
         node_id: BrokerId(1),
-        directory_id: Uuid::from_u128(0x1001),
         metadata_log_dir: directory.to_owned(),
         controller_quorum_voters: vec![(BrokerId(1), "127.0.0.1".to_owned(), 9093)],
         ..Settings::default()

@@ -14,6 +14,7 @@ use tokio::sync::{mpsc, watch};
 use tower::ServiceExt;
 use yakt::api::yakt_only::YaktRequest;
 use yakt::api::{AnyWriteRequest, ApiResult};
+use yakt::clock::SystemClock;
 use yakt::controller::cluster_health_monitor::HealthMonitor;
 use yakt::controller::event_loop::ControllerLoop;
 use yakt::controller::leader_router::{AsyncApiHandler, KafkaRequest, LeaderRouter, RemoteLeader};
@@ -29,8 +30,9 @@ use yakt::ids::{BrokerId, Epoch, QuorumView, Uuid, Voter};
 use yakt::metrics::Metrics;
 use yakt::refusal::{self, Refusal};
 use yakt::security::TokenValidator;
+use yakt::settings::NodeIdentity;
 use yakt::settings::Settings;
-use yakt::time_and_random::{Clock, RandomSource, SystemClock};
+use yakt::time_and_random::{Clock, RandomSource};
 
 use super::{IMAGE, check_records, with_decision_context};
 
@@ -70,8 +72,8 @@ static NODE: LazyLock<(Runtime, Router)> = LazyLock::new(|| {
 
 fn http_context() -> HttpContext {
     let settings = Settings {
+        identity: NodeIdentity { cluster_id: "a cluster".to_owned(), ..NodeIdentity::default() },
         node_id: BrokerId(3_000),
-        cluster_id: "a cluster".to_owned(),
         ..Settings::default()
     };
     let quorum = QuorumView {

@@ -12,6 +12,8 @@ use crate::admin::recovery::{RecoveryPlan, finish_recovery};
 use crate::admin::voters::request_to_add;
 use crate::cli::voters::VoterCommand;
 use crate::client::kafka_client::BootstrapControllers;
+use crate::clock::SystemClock;
+use crate::entropy::random_source;
 use crate::format::{self, FormatOptions, InitialControllers};
 use crate::ids::BrokerId;
 use crate::real_nodes_sim::clones::Clones;
@@ -19,7 +21,7 @@ use crate::real_nodes_sim::cluster::CLUSTER_ID;
 use crate::real_nodes_sim::hosts::{Host, PORT};
 use crate::real_nodes_sim::process::Process;
 use crate::real_nodes_sim::world;
-use crate::time_and_random::{Clock, RandomSource, SystemClock};
+use crate::time_and_random::Clock;
 
 /// The operator waits no longer than this for a node.
 const PATIENCE: Duration = Duration::from_secs(40);
@@ -244,7 +246,7 @@ impl Operator<'_> {
             Action::Format(controllers) => {
                 let cluster_id = CLUSTER_ID.to_owned();
                 let options = FormatOptions { cluster_id, controllers, ..FormatOptions::default() };
-                let (now, random) = (SystemClock::new().now(), RandomSource::from_entropy());
+                let (now, random) = (SystemClock::new().now(), random_source());
                 format::format(&settings, &options, now, &random)?;
             }
             Action::AddVoter => {

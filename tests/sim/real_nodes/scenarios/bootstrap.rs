@@ -72,7 +72,9 @@ fn voter_joins_quorum_that_began_while_it_waited_for_a_response() {
 fn foreign_node_does_not_block_bootstrap() {
     for foreign in [1, 3].map(Host) {
         simulate(Setup::voters(3), async |cluster| {
-            cluster.edit_node(foreign, |node| node.adjust = |it| it.cluster_id = "another".into());
+            cluster.edit_node(foreign, |node| {
+                node.adjust = |it| it.identity.cluster_id = "another".into()
+            });
             cluster.start_nodes(&[foreign]).await;
             cluster.start_nodes(&cluster.others(foreign)).await;
             let (leader, _) = within_ms(500, cluster.wait_for_leader()).await;

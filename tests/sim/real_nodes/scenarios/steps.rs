@@ -8,7 +8,9 @@ use kafka_protocol::messages::add_raft_voter_request::Listener;
 use kafka_protocol::messages::{AddRaftVoterRequest, ApiVersionsRequest};
 
 use super::*;
-use crate::cli::load_settings_without_environment;
+use crate::clock::SystemClock;
+use crate::embedded::load_settings_without_environment;
+use crate::entropy::random_source;
 use crate::feed::snapshot_file::SnapshotId;
 use crate::format::meta_properties::MetaProperties;
 use crate::format::{self, FormatOptions};
@@ -17,7 +19,7 @@ use crate::real_nodes_sim::cluster::{CLUSTER_ID, Node};
 use crate::real_nodes_sim::hosts::PORT;
 use crate::real_nodes_sim::process::Process;
 use crate::settings::Settings;
-use crate::time_and_random::{Clock, RandomSource, SystemClock};
+use crate::time_and_random::Clock;
 
 /// Does something with the clock, the network and the random numbers of a host.
 pub(super) fn on_host<T>(host: Host, work: impl FnOnce() -> T) -> T {
@@ -132,7 +134,7 @@ impl Cluster {
         let (settings, cluster_id) = (self.settings(host), CLUSTER_ID.to_owned());
         let options = FormatOptions { cluster_id, controllers, ..FormatOptions::default() };
         on_host(host, || {
-            let (now, random) = (SystemClock::new().now(), RandomSource::from_entropy());
+            let (now, random) = (SystemClock::new().now(), random_source());
             format::format(&settings, &options, now, &random).unwrap();
         });
     }

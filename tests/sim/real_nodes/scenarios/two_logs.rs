@@ -3,10 +3,10 @@
 
 use super::waiting::wait_for_line;
 use super::*;
+use crate::entropy::random_source;
 use crate::format::{FormatOptions, format};
 use crate::real_nodes_sim::cluster::CLUSTER_ID;
 use crate::rules::health::ProblemKind;
-use crate::time_and_random::RandomSource;
 
 const WIPED: [Host; 2] = [Host(1), Host(2)];
 const KEPT: Host = Host(3);
@@ -165,8 +165,7 @@ fn add_metadata_directory(cluster: &Cluster, host: Host) {
     cluster.configure(host, &format!("metadata.log.dir={}", cluster.new_disk().display()));
     let cluster_id = CLUSTER_ID.to_owned();
     let options = FormatOptions { cluster_id, ignore_formatted: true, ..FormatOptions::default() };
-    on_host(host, || format(&cluster.settings(host), &options, 0, &RandomSource::from_entropy()))
-        .unwrap();
+    on_host(host, || format(&cluster.settings(host), &options, 0, &random_source())).unwrap();
 }
 
 #[test]

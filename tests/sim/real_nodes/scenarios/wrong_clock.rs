@@ -1,7 +1,8 @@
 //! A voter whose system clock is wrong.
 
 use super::*;
-use crate::time_and_random::{Clock, SystemClock};
+use crate::clock::SystemClock;
+use crate::time_and_random::Clock;
 
 const YEAR_MS: i64 = 365 * 86_400_000;
 

@@ -3,6 +3,8 @@
 //! A broker reads its file at the start, and registers after that. So a file is valid for one broker epoch, also in states
 //! of the past.
 
+mod broker_file;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -14,16 +16,16 @@ use futures::future::{BoxFuture, Shared};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{BrokerFile, BrokerFiles};
+pub(crate) use self::broker_file::BrokerFile;
 use crate::client::broker_client::{BrokerConnector, NO_CONNECTIONS};
+use crate::clock::SystemClock;
 use crate::environment::spawn;
-use crate::http::history::state_at::RequestedState;
 use crate::ids::{BrokerEpoch, BrokerId};
 use crate::image::{BrokerRegistration, Image};
 use crate::locks::lock;
 use crate::settings::Settings;
 use crate::sockets::open_files::OpenFileBudget;
-use crate::time_and_random::{Clock, SystemClock};
+use crate::time_and_random::Clock;
 
 /// The time for the connection to a broker, the login and its responses: up to ten round trips.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -39,6 +41,9 @@ const RETRY_DELAY_MAX: Duration = Duration::from_secs(120);
 
 /// Why a file is unknown while the request for it runs.
 pub(crate) const NO_RESPONSE_YET: &str = "it has not responded yet";
+
+/// The file of each broker, or the reason why it is unknown.
+pub(crate) type BrokerFiles = BTreeMap<BrokerId, Result<Arc<BrokerFile>, String>>;
 
 type FileResult = Result<Arc<BrokerFile>, String>;
 
@@ -72,21 +77,15 @@ impl BrokerFileCache {
         }
     }
 
-    /// The files of the brokers that are unfenced in the requested state.
-    pub(crate) async fn unfenced_files(&self, requested_state: &RequestedState) -> BrokerFiles {
-        self.broker_files(requested_state, |broker| !broker.fenced).await
-    }
-
-    /// The files of these brokers of the requested state.
+    /// The files of these brokers of `image`, which can be a past state.
     pub(crate) async fn broker_files(
         &self,
-        requested_state: &RequestedState,
+        image: &Image,
+        latest_image: &Image,
         is_selected: impl Fn(&BrokerRegistration) -> bool,
     ) -> BrokerFiles {
-        let latest_image = &requested_state.latest_state.image;
         lock(&self.attempts).retain(|id, _| latest_image.broker(*id).is_some());
-        let selected_brokers =
-            requested_state.image().brokers().filter(|broker| is_selected(broker));
+        let selected_brokers = image.brokers().filter(|broker| is_selected(broker));
         let attempts: Vec<_> = selected_brokers
             .map(|broker| (broker.id, self.get_or_start_attempt(broker, latest_image)))
             .collect();

@@ -1,0 +1,31 @@
+//! Removes all that moves have stored: the request, the throttles and the summary.
+
+use super::intent::{self, MoveIntent};
+use super::throttles;
+use crate::image::Image;
+use crate::records::Record;
+use crate::rules::stored_features::StoredState;
+
+/// The records that end all of this: they delete the intent, the throttles and the summary of the last operation. Running
+/// reassignments continue.
+pub fn removal_records(image: &Image) -> Vec<Record> {
+    let mut records = cancellation_records(image);
+    records.extend(StoredState::of(image).change(intent::LAST_OPERATION, None));
+    records
+}
+
+/// Whether [`removal_records`] would end an operation.
+pub fn has_operation(image: &Image) -> bool {
+    !cancellation_records(image).is_empty()
+}
+
+fn cancellation_records(image: &Image) -> Vec<Record> {
+    let mut lists = throttles::ThrottleLists::new(image);
+    for (topic, index) in throttles::marked_partitions(image) {
+        lists.release(topic, index);
+    }
+    let mut records = lists.records();
+    records.extend(throttles::restore_rate_records(image));
+    records.extend(MoveIntent::default().records(image));
+    records
+}
