@@ -9,17 +9,17 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use yakt::controller::quorum_controller::{
+use yakt::internals::controller::quorum_controller::{
     ControllerEvent, QuorumController, SeenHeartbeat, StepTime,
 };
-use yakt::controller::{Proposal, ProposalOutcome, QuorumEvent};
-use yakt::ids::{BrokerId, Stamp, Uuid};
-use yakt::image::Image;
-use yakt::records::{
+use yakt::internals::controller::{Proposal, ProposalOutcome, QuorumEvent};
+use yakt_core::base::ids::{BrokerId, Stamp, Uuid};
+use yakt_core::base::time_and_random::{RandomSource, Ticks};
+use yakt_core::image::Image;
+use yakt_core::records::{
     FeatureLevelRecord, PartitionRecord, Record, RegisterBrokerRecord, TopicRecord,
 };
-use yakt::settings::Settings;
-use yakt::time_and_random::{RandomSource, Ticks};
+use yakt_core::settings::Settings;
 
 /// As in the program itself.
 #[global_allocator]

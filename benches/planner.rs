@@ -14,16 +14,16 @@ use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
 use kafka_protocol::messages::{DescribeLogDirsResponse, TopicName};
-use yakt::ids::{BrokerId, QuorumView, Stamp, Uuid};
-use yakt::image::Image;
-use yakt::records::{PartitionRecord, Record, RegisterBrokerRecord, TopicRecord};
-use yakt::rules::moves::intent::{Decommission, FactorChange, MoveIntent};
-use yakt::rules::moves::scheduler::MoveScheduler;
-use yakt::rules::moves::sizes::ReplicaSizes;
-use yakt::rules::moves::{MoveContext, planner};
-use yakt::rules::{Caller, DecisionContext, LeaderSoftState, ReadContext, SoftStateChange};
-use yakt::settings::Settings;
-use yakt::time_and_random::{RandomSource, Ticks};
+use yakt_core::base::ids::{BrokerId, QuorumView, Stamp, Uuid};
+use yakt_core::base::time_and_random::{RandomSource, Ticks};
+use yakt_core::image::Image;
+use yakt_core::moves::scheduler::MoveScheduler;
+use yakt_core::moves::sizes::ReplicaSizes;
+use yakt_core::moves::{MoveContext, planner};
+use yakt_core::records::{PartitionRecord, Record, RegisterBrokerRecord, TopicRecord};
+use yakt_core::rules::stored_state::move_intent::{Decommission, FactorChange, MoveIntent};
+use yakt_core::rules::{Caller, DecisionContext, LeaderSoftState, ReadContext, SoftStateChange};
+use yakt_core::settings::Settings;
 
 const BROKERS: usize = 1_000;
 const RACKS: usize = 3;

@@ -9,9 +9,9 @@ mod shape;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use yakt::ids::{BrokerId, Offset};
-use yakt::image::{Image, ObjectKinds, PartitionCursor};
-use yakt::records::Record;
+use yakt_core::base::ids::{BrokerId, Offset};
+use yakt_core::image::{Image, ObjectKinds, PartitionCursor};
+use yakt_core::records::Record;
 
 use self::shape::{
     BROKERS, BuiltImage, RECORDS_PER_SLICE, REPLICAS, SHAPES, Shape, partition_change_record,

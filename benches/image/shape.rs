@@ -4,9 +4,9 @@
 
 use std::time::{Duration, Instant};
 
-use yakt::ids::{BrokerId, Offset, Stamp, Uuid};
-use yakt::image::Image;
-use yakt::records::{PartitionChangeRecord, PartitionRecord, Record, TopicRecord};
+use yakt_core::base::ids::{BrokerId, Offset, Stamp, Uuid};
+use yakt_core::image::Image;
+use yakt_core::records::{PartitionChangeRecord, PartitionRecord, Record, TopicRecord};
 
 /// As in the program itself: its memory and its speed depend on it.
 #[global_allocator]

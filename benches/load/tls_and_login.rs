@@ -6,9 +6,9 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use rcgen::{CertificateParams, KeyPair};
 use testkit::client::{Connector, REQUEST_TIMEOUT, Stream};
-use yakt::ids::Endpoint;
-use yakt::security::ConnectionSecurity;
-use yakt::settings::{listener_security, parse_properties};
+use yakt::internals::security::ConnectionSecurity;
+use yakt_core::base::ids::Endpoint;
+use yakt_core::settings::{listener_security, parse_properties};
 
 /// What both sides have in their files.
 pub(crate) struct SecuredSetup {

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 use testkit::node::{CLUSTER, Node};
 use tokio::net::TcpSocket;
 use tokio::runtime::Runtime;
-use yakt::ids::Uuid;
+use yakt_core::base::ids::Uuid;
 
 use crate::binary::{start_standalone, successful_stdout, temp_directory, yakt_command};
 use crate::http::broker_configs::{FILE, describe_configs_body, serve_bodies, serve_bodies_at};

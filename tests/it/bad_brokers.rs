@@ -42,7 +42,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use testkit::broker::heartbeat_request;
 use testkit::node::{CLUSTER, Node, encode_request};
-use yakt::ids::{METADATA_TOPIC, METADATA_TOPIC_ID, Uuid};
+use yakt_core::base::ids::{METADATA_TOPIC, METADATA_TOPIC_ID, Uuid};
 
 use super::requests::{self, broker_directory_id};
 use crate::binary::start_standalone;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use testkit::node::{CLUSTER, Node};
 use tokio::runtime::Runtime;
-use yakt::ids::Uuid;
+use yakt_core::base::ids::Uuid;
 
 use crate::binary::{YAKT, start_standalone, successful_stdout, temp_directory, yakt_command};
 use crate::http::broker_configs::{FILE, describe_configs_body, serve_bodies};

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{FetchRequest, FetchResponse, UnregisterBrokerRequ
 use testkit::node::{CLUSTER, Node, decode_response_body, encode_request, three_voter_configs};
 use testkit::ports::free_address;
 use tokio::runtime::Runtime;
-use yakt::ids::{BrokerId, METADATA_TOPIC_ID, Uuid};
+use yakt_core::base::ids::{BrokerId, METADATA_TOPIC_ID, Uuid};
 
 use crate::binary::{YAKT, start_standalone, successful_stdout, temp_directory, yakt_command};
 use crate::http::broker_configs::{FILE, describe_configs_body, serve_bodies};

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::process::Command;
 
 use testkit::node::Node;
-use yakt::api::yakt_only::{YaktRequest, YaktResponse};
-use yakt::controller::forwarded_request_codec::{
+use yakt::internals::controller::forwarded_request_codec::{
     CHANGE_KEY, COMMAND_VERSION, encode_change, take_done,
 };
-use yakt::rules::Caller;
+use yakt_core::api::yakt_only::{YaktRequest, YaktResponse};
+use yakt_core::rules::Caller;
 
 use crate::binary::{YAKT, start_standalone, yakt_command};
 use crate::requests;

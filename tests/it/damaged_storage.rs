@@ -8,8 +8,8 @@ use bytes::Bytes;
 use serde_json::Value;
 use testkit::node::Node;
 use tokio::time::Instant;
-use yakt::ids::Uuid;
-use yakt::records::batch::{Batch, CutTail};
+use yakt_core::base::ids::Uuid;
+use yakt_core::records::batch::{Batch, CutTail};
 
 use crate::backup::create_topic;
 use crate::binary::{YAKT, successful_stdout, temp_directory, yakt_command};

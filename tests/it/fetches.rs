@@ -12,14 +12,14 @@ use kafka_protocol::messages::{
     ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
-use yakt::feed::PublishedState;
-use yakt::feed::fetch::{self, DivergenceStatus, FetchContext, FetchDecision};
-use yakt::feed::fetch_snapshot;
-use yakt::feed::metadata_log::{self, EpochStart, MetadataLog};
-use yakt::feed::snapshot_file::{Snapshot, SnapshotId};
-use yakt::ids::{ApiKey, BrokerId, Endpoint, QuorumView, Uuid, Voter};
-use yakt::records::batch::{Batch, CutTail};
-use yakt::time_and_random::Ticks;
+use yakt::internals::feed::PublishedState;
+use yakt::internals::feed::fetch::{self, DivergenceStatus, FetchContext, FetchDecision};
+use yakt::internals::feed::fetch_snapshot;
+use yakt::internals::feed::metadata_log::{self, EpochStart, MetadataLog};
+use yakt::internals::feed::snapshot_file::{Snapshot, SnapshotId};
+use yakt_core::base::ids::{ApiKey, BrokerId, Endpoint, QuorumView, Uuid, Voter};
+use yakt_core::base::time_and_random::Ticks;
+use yakt_core::records::batch::{Batch, CutTail};
 
 /// The controller that answered, and how brokers reached it.
 const CONTROLLER: i32 = 3000;

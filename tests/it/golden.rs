@@ -5,8 +5,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use bytes::BytesMut;
-use yakt::records::Record;
-use yakt::records::batch::{Batch, CutTail};
+use yakt_core::records::Record;
+use yakt_core::records::batch::{Batch, CutTail};
 
 /// The metadata.version that was finalized all along.
 const METADATA_VERSION_4_3: i16 = 30;

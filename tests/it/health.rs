@@ -8,7 +8,7 @@ use kafka_protocol::messages::{AlterPartitionRequest, BrokerId, FetchRequest, Me
 use serde_json::{Value, json};
 use testkit::broker::heartbeat_request;
 use testkit::node::{CLUSTER, Node, three_voter_configs};
-use yakt::ids::Uuid;
+use yakt_core::base::ids::Uuid;
 
 use crate::binary::{YAKT, start_standalone, temp_directory, yakt_command};
 use crate::requests;

@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 use serde_json::{Value, json};
 use testkit::node::{CLUSTER, Node, encode_request, three_voter_configs};
 use testkit::ports;
-use yakt::ids::Uuid;
+use yakt_core::base::ids::Uuid;
 
 use crate::binary::{YAKT, start_standalone, temp_directory, yakt_command};
 use crate::health::{start_quorum, wait_for_problem};

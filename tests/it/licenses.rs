@@ -43,7 +43,8 @@ fn license_notices_match_linked_crates() {
     }
     // The page for people brings its own.
     under_apache.push("htm (Apache-2.0) https://github.com/developit/htm".to_owned());
-    let preact = fs::read_to_string(root.join("src/http/console/vendor/preact.LICENSE")).unwrap();
+    let preact =
+        fs::read_to_string(root.join("src/yakt/http/console/vendor/preact.LICENSE")).unwrap();
     let name = "preact (MIT) https://github.com/preactjs/preact";
     by_text.entry(preact).or_default().push(name.to_owned());
     let mut notices = String::from(

@@ -6,7 +6,7 @@ use std::path::Path;
 use tempfile::TempDir;
 use testkit::node::{CLUSTER, Node, three_voter_configs};
 use testkit::ports::allocate_port;
-use yakt::ids::Uuid;
+use yakt_core::base::ids::Uuid;
 
 use crate::binary::{YAKT, start_standalone, temp_directory, yakt_command};
 use crate::health::assert_problems_reported;

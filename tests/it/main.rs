@@ -65,8 +65,8 @@ mod wire;
 mod without_kafka;
 
 use testkit::ports;
-use yakt::format::initial_feature_levels::InitialFeatureLevels;
-use yakt::records::Record;
+use yakt::internals::format::initial_feature_levels::InitialFeatureLevels;
+use yakt_core::records::Record;
 
 /// What formatting chooses for a new cluster at metadata.version 30.
 fn bootstrap_records() -> Vec<Record> {

@@ -152,8 +152,11 @@ fn host_that_has_just_failed_gets_no_yes_and_no_protected_partition() {
     let node = start_standalone(root.path(), "info", "broker.session.timeout.ms=600000\n");
     let cluster_id = node.get_json("/v1/cluster")["cluster_id"].as_str().unwrap().to_owned();
     let heartbeats = [101, 102].map(|id| {
-        let registration =
-            requests::broker_registration(id, &cluster_id, yakt::ids::Uuid::from_u128(id as u128));
+        let registration = requests::broker_registration(
+            id,
+            &cluster_id,
+            yakt_core::base::ids::Uuid::from_u128(id as u128),
+        );
         heartbeat_request(id, node.send_request(&registration, 4).broker_epoch)
     });
     // Runs a command while the first `count` brokers send heartbeats.

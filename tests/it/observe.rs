@@ -12,9 +12,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use testkit::http::{Watcher, http_get, send_request};
 use testkit::process::{Process, Signal};
-use yakt::ids::{BrokerId, Secret, Uuid};
-use yakt::records::batch::Batch;
-use yakt::records::{
+use yakt_core::base::ids::{BrokerId, Secret, Uuid};
+use yakt_core::records::batch::Batch;
+use yakt_core::records::{
     BrokerFeature, BrokerRegistrationChangeRecord, ConfigRecord, FeatureLevelRecord, NoOpRecord,
     PartitionChangeRecord, PartitionRecord, Record, RegisterBrokerRecord, TopicRecord,
     UserScramCredentialRecord, ZkMigrationStateRecord,

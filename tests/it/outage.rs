@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 use testkit::cluster::Environment;
 use testkit::http::http_get;
 use testkit::outage::{Outage, PARTITIONS_PER_TOPIC};
-use yakt::ids::{BrokerId, Uuid};
+use yakt_core::base::ids::{BrokerId, Uuid};
 
 /// An election that is wrongly allowed follows its last condition within this time.
 const ELECTION_TIME: Duration = Duration::from_millis(700);

@@ -7,14 +7,14 @@
 use std::fs;
 use std::path::PathBuf;
 
-use yakt::ids::{BrokerId, QuorumView, Stamp};
-use yakt::image::Image;
-use yakt::records::batch::{Batch, CutTail};
-use yakt::records::{BrokerRegistrationChangeRecord, Record};
-use yakt::rules::broker_changes::{PlanCursor, slice};
-use yakt::rules::{BrokerChangePlan, Caller, DecisionContext, LeaderSoftState, ReadContext};
-use yakt::settings::Settings;
-use yakt::time_and_random::{RandomSource, Ticks};
+use yakt_core::base::ids::{BrokerId, QuorumView, Stamp};
+use yakt_core::base::time_and_random::{RandomSource, Ticks};
+use yakt_core::image::Image;
+use yakt_core::records::batch::{Batch, CutTail};
+use yakt_core::records::{BrokerRegistrationChangeRecord, Record};
+use yakt_core::rules::brokers::broker_changes::{PlanCursor, slice};
+use yakt_core::rules::{BrokerChangePlan, Caller, DecisionContext, LeaderSoftState, ReadContext};
+use yakt_core::settings::Settings;
 
 #[test]
 fn broker_state_changes_match_kafka() {

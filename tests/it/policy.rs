@@ -6,11 +6,11 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, TopicName};
 use serde_json::{Value, json};
 use testkit::node::{CLUSTER, Node, three_voter_configs};
-use yakt::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest, YaktResponse};
-use yakt::controller::forwarded_request_codec::{CHANGE_KEY, encode_change, take_done};
-use yakt::rules::Caller;
-use yakt::security::ConnectionSecurity;
-use yakt::settings::Settings;
+use yakt::internals::controller::forwarded_request_codec::{CHANGE_KEY, encode_change, take_done};
+use yakt::internals::security::ConnectionSecurity;
+use yakt_core::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest, YaktResponse};
+use yakt_core::rules::Caller;
+use yakt_core::settings::Settings;
 
 use crate::binary::{YAKT, start_standalone, successful_stdout, temp_directory, yakt_command};
 use crate::requests::{self, ALLOW, TOPIC};
@@ -261,7 +261,7 @@ fn policy_change_needs_alter_and_alter_configs() {
         );
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let response = runtime
-            .block_on(yakt::quorum::send_versioned_request(
+            .block_on(yakt::internals::quorum::send_versioned_request(
                 &security, &server, CHANGE_KEY, 0, &body,
             ))
             .unwrap();

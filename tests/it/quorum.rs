@@ -9,15 +9,15 @@ use std::time::Duration;
 
 use tokio::runtime::Runtime;
 use tokio::time::{sleep, timeout};
-use yakt::clock::SystemClock;
-use yakt::controller::{ProposalOutcome, QuorumEvent, RaftClient};
-use yakt::ids::{BrokerId, Uuid};
-use yakt::quorum::Quorum;
-use yakt::records::{BeginTransactionRecord, EndTransactionRecord, NoOpRecord, TopicRecord};
-use yakt::security::ConnectionSecurity;
-use yakt::settings::NodeIdentity;
-use yakt::settings::Settings;
-use yakt::time_and_random::Clock;
+use yakt::internals::controller::{ProposalOutcome, QuorumEvent, RaftClient};
+use yakt::internals::quorum::Quorum;
+use yakt::internals::security::ConnectionSecurity;
+use yakt::internals::system::clock::SystemClock;
+use yakt_core::base::ids::{BrokerId, Uuid};
+use yakt_core::base::time_and_random::Clock;
+use yakt_core::records::{BeginTransactionRecord, EndTransactionRecord, NoOpRecord, TopicRecord};
+use yakt_core::settings::NodeIdentity;
+use yakt_core::settings::Settings;
 
 use node::{Decider, Node};
 

@@ -5,10 +5,10 @@ use std::path::Path;
 
 use bytes::Bytes;
 use testkit::node::{CLUSTER, Node};
-use yakt::admin::log_files::kafka_quorum_state;
-use yakt::format::meta_properties::MetaProperties;
-use yakt::ids::{BrokerId, Uuid};
-use yakt::records::batch::{Batch, CutTail};
+use yakt::internals::admin::log_files::kafka_quorum_state;
+use yakt::internals::format::meta_properties::MetaProperties;
+use yakt_core::base::ids::{BrokerId, Uuid};
+use yakt_core::records::batch::{Batch, CutTail};
 
 use crate::bad_brokers::registration_request;
 use crate::binary::{

@@ -9,9 +9,9 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use testkit::node::{CLUSTER, Node, encode_request, three_voter_configs};
 use testkit::ports::free_address;
-use yakt::format::bootstrap_checkpoint::{BOOTSTRAP_FILE, bootstrap, read_beginning};
-use yakt::ids::Uuid;
-use yakt::records::ConfigRecord;
+use yakt::internals::format::bootstrap_checkpoint::{BOOTSTRAP_FILE, bootstrap, read_beginning};
+use yakt_core::base::ids::Uuid;
+use yakt_core::records::ConfigRecord;
 
 use crate::binary::{YAKT, start_standalone, successful_stdout, temp_directory, yakt_command};
 use crate::requests::{TOPIC, broker_registration, create_topic_request, set_config_request};

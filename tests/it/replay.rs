@@ -5,10 +5,10 @@ use std::fs;
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use yakt::image::{Image, SnapshotLoader};
-use yakt::records::Record;
-use yakt::records::batch::{Batch, CutTail};
-use yakt::records::control::{ControlRecord, snapshot_head};
+use yakt_core::image::{Image, SnapshotLoader};
+use yakt_core::records::Record;
+use yakt_core::records::batch::{Batch, CutTail};
+use yakt_core::records::control::{ControlRecord, snapshot_head};
 
 /// Where logs and snapshots of Kafka 4.3.1 and 4.4.0 are.
 const RELEASE_4_3: &str = ".";

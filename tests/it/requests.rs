@@ -16,8 +16,8 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use testkit::broker::BrokerIdentity;
-use yakt::features::FEATURES;
-use yakt::ids::Uuid;
+use yakt_core::base::features::FEATURES;
+use yakt_core::base::ids::Uuid;
 
 /// Types of resources.
 pub(crate) const TOPIC: i8 = 2;

@@ -9,7 +9,7 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::Value;
-use yakt::records::{FieldSchema, Schema, schemas};
+use yakt_core::records::{FieldSchema, Schema, schemas};
 
 const FOLDER: &str = "YAKT_KAFKA_SCHEMAS";
 

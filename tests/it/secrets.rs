@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use kafka_protocol::messages::{CreateDelegationTokenRequest, RenewDelegationTokenRequest};
 use testkit::node::Node;
-use yakt::rules::derive_scram_keys::ScramHash;
+use yakt_core::rules::access::derive_scram_keys::ScramHash;
 
 use super::requests;
 use crate::binary::{start_standalone, yakt_command};

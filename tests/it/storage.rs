@@ -18,11 +18,11 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use yakt::clock::SystemClock;
-use yakt::controller::{ProposalOutcome, QuorumEvent, RaftClient};
-use yakt::quorum::Quorum;
-use yakt::security::ConnectionSecurity;
-use yakt::settings::Settings;
+use yakt::internals::controller::{ProposalOutcome, QuorumEvent, RaftClient};
+use yakt::internals::quorum::Quorum;
+use yakt::internals::security::ConnectionSecurity;
+use yakt::internals::system::clock::SystemClock;
+use yakt_core::settings::Settings;
 
 use crate::quorum::node::{Decider, Node};
 use crate::quorum::standalone_settings;

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use testkit::node::{CLUSTER, Node};
-use yakt::format::meta_properties::MetaProperties;
-use yakt::ids::{BrokerId, Uuid, base64};
+use yakt::internals::format::meta_properties::MetaProperties;
+use yakt_core::base::ids::{BrokerId, Uuid, base64};
 
 use crate::bad_brokers::registration_request;
 use crate::binary::{YAKT, assert_refused, successful_stdout, temp_directory, yakt_command};

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use kafka_protocol::messages::VoteRequest;
 use testkit::node::{CLUSTER, Node, encode_request, three_voter_configs};
 use testkit::process::Process;
-use yakt::ids::BrokerId;
-use yakt::records::batch::{Batch, CutTail};
-use yakt::records::control::ControlRecord;
+use yakt_core::base::ids::BrokerId;
+use yakt_core::records::batch::{Batch, CutTail};
+use yakt_core::records::control::ControlRecord;
 
 use crate::binary::{
     YAKT, assert_refused, start_node, start_standalone, successful_stdout, temp_directory,

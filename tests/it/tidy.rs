@@ -10,22 +10,22 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The top-level modules that every module may use.
-const BASE_MODULES: &[&str] = &[
-    "build_info",
-    "ids",
-    "text_normalization",
-    "text_escaping",
-    "text_phrases",
-    "input_grammar",
-    "environment",
-    "time_and_random",
-    "features",
-    "refusal",
-    "settings",
-    "locks",
-    "observations",
-    "metrics",
-    "sockets",
+const BASE_MODULES: &[&str] = &["base", "settings", "observations"];
+
+/// The modules of the crate `yakt`, which do I/O. Cargo keeps the core away from them.
+const IO: &[&str] = &[
+    "system",
+    "security",
+    "format",
+    "feed",
+    "client",
+    "controller",
+    "quorum",
+    "wire",
+    "http",
+    "node",
+    "admin",
+    "cli",
 ];
 
 /// Crates and modules with restricted use, each with the top-level modules that may use it.
@@ -34,176 +34,72 @@ const RESERVED: &[(&str, &[&str])] = &[
     ("fjall", &["quorum"]),
     ("lsm_tree", &["quorum"]),
     ("axum", &["http", "node"]),
-    // rules: the report of moves is one struct for commands and HTTP.
-    ("utoipa", &["rules", "describe", "http"]),
+    // The reports of the core are one struct for commands and HTTP.
+    ("utoipa", &["rules", "moves", "health", "describe", "http"]),
     ("clap", &["cli"]),
     ("clap_complete", &["cli"]),
     ("clap_mangen", &["cli"]),
     ("tracing_subscriber", &["cli"]),
-    ("prometheus_client", &["metrics", "http"]),
-    ("serde_json", &["sasl", "client", "controller", "http", "quorum", "admin", "cli"]),
-    (
-        "tokio",
-        &[
-            "environment",
-            "sockets",
-            "security",
-            "feed",
-            "client",
-            "controller",
-            "quorum",
-            "wire",
-            "http",
-            "node",
-            "admin",
-            "cli",
-        ],
-    ),
+    ("serde_json", &["security", "client", "controller", "http", "quorum", "admin", "cli"]),
     (
         "std::fs",
-        // http reads /proc and how large files are, for the metrics page; security, what identity providers leave.
+        // http reads how large files are, for the metrics page; security, what identity providers leave.
         &[
-            "settings", "files", "tls", "security", "format", "feed", "client", "quorum", "http",
-            "node", "admin", "cli",
+            "base", "settings", "security", "format", "feed", "client", "quorum", "http", "node",
+            "admin", "cli",
         ],
     ),
-    (
-        "std::time",
-        &[
-            "environment",
-            "time_and_random",
-            "sockets",
-            "security",
-            "feed",
-            "client",
-            "controller",
-            "quorum",
-            "wire",
-            "http",
-            "node",
-            "admin",
-            "cli",
-        ],
-    ),
-    (
-        "std::thread",
-        &["environment", "feed", "client", "controller", "quorum", "wire", "http", "node", "cli"],
-    ),
-    ("rand", &["environment", "time_and_random"]),
-    // The pure core has no environment.
-    (
-        "crate::environment",
-        &[
-            "time_and_random",
-            "sockets",
-            "security",
-            "feed",
-            "client",
-            "controller",
-            "quorum",
-            "wire",
-            "http",
-            "node",
-            "admin",
-        ],
-    ),
-    ("encoding_rs", &["text_normalization"]),
-    ("x509_parser", &["tls"]),
-    ("p12_keystore", &["tls"]),
+    ("std::time", IO),
+    ("std::thread", IO),
+    ("rand", &["base", "system"]),
+    ("encoding_rs", &["base"]),
+    ("x509_parser", &["security"]),
+    ("p12_keystore", &["security"]),
 ];
 
 /// Which top-level modules each one may import, besides [`BASE_MODULES`] and itself. ARCHITECTURE.md says why.
+#[rustfmt::skip]
 const MAY_IMPORT: &[(&str, &[&str])] = &[
-    ("build_info", &[]),
-    ("ids", &[]),
-    ("text_normalization", &[]),
-    ("text_escaping", &[]),
-    ("text_phrases", &[]),
-    ("input_grammar", &[]),
-    ("environment", &["real_nodes_sim"]),
-    ("time_and_random", &[]),
-    ("features", &[]),
-    ("refusal", &[]),
-    ("settings", &["files"]),
-    ("locks", &[]),
+    ("base", &[]),
+    ("settings", &[]),
     ("observations", &[]),
-    ("metrics", &[]),
-    ("sockets", &[]),
-    ("files", &[]),
-    ("tls", &["files"]),
     ("records", &[]),
     ("image", &["records"]),
     ("rules", &["image", "records"]),
-    ("sasl", &["rules", "image", "records"]),
-    ("security", &["tls", "sasl", "files"]),
-    ("api", &["rules", "image", "records"]),
-    ("describe", &["rules", "image", "records"]),
-    ("format", &["rules", "records", "files"]),
-    ("feed", &["image", "records", "files"]),
-    // api: the schemas against which the responses of brokers are checked.
-    ("client", &["feed", "api", "security", "image", "records", "files"]),
+    ("moves", &["rules", "image", "records"]),
+    ("health", &["moves", "rules", "image", "records"]),
+    ("api", &["moves", "rules", "image", "records"]),
+    ("describe", &["moves", "rules", "image", "records"]),
+
+    ("system", &[]),
+    ("security", &["system", "rules", "image", "records"]),
+    ("format", &["system", "rules", "records"]),
+    ("feed", &["system", "image", "records"]),
+    // api: the schemas against which the responses of brokers are checked. rules: the keys of their files.
+    ("client", &["feed", "security", "system", "api", "rules", "image", "records"]),
     // The trait by which the controller asks for replication is the controller's own.
-    ("controller", &["feed", "describe", "api", "rules", "image", "records"]),
+    ("controller", &["feed", "system", "describe", "api", "health", "moves", "rules", "image", "records"]),
     // format: the membership looks for a log in other directories, and renews the directory id.
-    ("quorum", &["controller", "feed", "format", "security", "image", "records", "files"]),
-    ("wire", &["controller", "feed", "api", "security", "sasl", "rules", "image", "records"]),
-    (
-        "http",
-        &[
-            "controller",
-            "client",
-            "feed",
-            "describe",
-            "api",
-            "security",
-            "rules",
-            "image",
-            "records",
-        ],
-    ),
+    ("quorum", &["controller", "feed", "format", "security", "system", "image", "records"]),
+    ("wire", &["controller", "feed", "security", "system", "api", "rules", "image", "records"]),
+    ("http", &[
+        "controller", "client", "feed", "security", "system",
+        "describe", "api", "health", "moves", "rules", "image", "records",
+    ]),
     // Not admin: a running node uses no command.
-    (
-        "node",
-        &[
-            "http",
-            "wire",
-            "quorum",
-            "controller",
-            "client",
-            "feed",
-            "format",
-            "api",
-            "security",
-            "sasl",
-            "rules",
-            "image",
-            "records",
-            "tls",
-        ],
-    ),
+    ("node", &[
+        "http", "wire", "quorum", "controller", "client", "feed", "format", "security", "system",
+        "api", "health", "moves", "rules", "image", "records",
+    ]),
     // node: yakt doctor makes the node's checks of disk space and certificates.
-    (
-        "admin",
-        &[
-            "node",
-            "quorum",
-            "controller",
-            "client",
-            "feed",
-            "format",
-            "describe",
-            "api",
-            "security",
-            "rules",
-            "image",
-            "records",
-            "files",
-        ],
-    ),
+    ("admin", &[
+        "node", "quorum", "controller", "client", "feed", "format", "security", "system",
+        "describe", "api", "health", "moves", "rules", "image", "records",
+    ]),
 ];
 
 /// These modules connect the others, so they may import everything.
-const WIRING_MODULES: &[&str] = &["cli", "embedded", "main", "lib"];
+const WIRING_MODULES: &[&str] = &["cli", "internals", "main", "lib"];
 
 #[test]
 fn modules_import_only_allowed_modules() {
@@ -243,13 +139,15 @@ fn forbidden_imports<'a>(module: &'a str, code: &'a str) -> impl Iterator<Item =
     modules.chain(reserved_imports)
 }
 
-/// The top-level modules named in `crate::module` and `use crate::{module, other::…}`.
+/// The top-level modules named in `crate::module`, `yakt_core::module` and `use crate::{module, other::…}`.
 fn imported_modules(code: &str) -> BTreeSet<String> {
     let is_known = |module: &String| {
         MAY_IMPORT.iter().any(|(name, _)| name == module)
             || WIRING_MODULES.contains(&module.as_str())
     };
-    names_after_path("crate::", code).into_iter().filter(is_known).collect()
+    let names =
+        ["crate::", "yakt_core::"].into_iter().flat_map(|path| names_after_path(path, code));
+    names.filter(is_known).collect()
 }
 
 /// What comes next in `path::name` and `path::{name, other::…}`.
@@ -309,20 +207,39 @@ fn uses_import(code: &str, import: &str) -> bool {
 #[test]
 fn import_check_finds_forbidden_imports() {
     let violations = |module: &str, code: &str| forbidden_imports(module, code).collect::<Vec<_>>();
-    assert_eq!(violations("image", "use tokio::sync::watch;"), ["tokio"]);
+    assert_eq!(violations("image", "use std::time::Instant;"), ["std::time"]);
     assert_eq!(violations("image", "use crate::records::Record;"), Vec::<String>::new());
     assert_eq!(
-        violations("image", "use crate::{ids, rules::{View, live::Live}, api};"),
+        violations("image", "use crate::{base, rules::{View, live::Live}, api};"),
         ["api", "rules"]
     );
-    assert_eq!(violations("rules", "let x = crate::feed::Published::new();"), ["feed"]);
-    assert_eq!(violations("rules", "// tokio::spawn is not for us"), Vec::<String>::new());
+    assert_eq!(violations("rules", "let x = crate::health::assess();"), ["health"]);
+    assert_eq!(violations("feed", "use yakt_core::rules::Caller;"), ["rules"]);
+    assert_eq!(violations("rules", "// std::thread::spawn is not for us"), Vec::<String>::new());
     assert_eq!(violations("feed", "openraft::Raft::new()"), ["openraft"]);
+}
+
+/// Programs may rely on `Node` alone, so nothing else may look public.
+#[test]
+fn library_has_no_public_module_but_its_internals() {
+    let library = read_file(&repository_root().join("src/yakt/lib.rs"));
+    let is_export = |line: &&str| line.starts_with("pub mod ") || line.starts_with("pub use ");
+    assert_eq!(library.lines().filter(is_export).collect::<Vec<_>>(), ["pub mod internals;"]);
+}
+
+/// `cargo test` runs the example of the library, and so that of the manual.
+#[test]
+fn manual_shows_the_example_of_the_library() {
+    let manual = read_file(&repository_root().join("docs/programs.md"));
+    let example = manual.split("```rust\n").nth(1).unwrap().split("```").next().unwrap();
+    let comment: String = example.lines().map(|line| format!("//! {line}\n")).collect();
+    let library = read_file(&repository_root().join("src/yakt/lib.rs"));
+    assert!(library.contains(&format!("//! ```\n{comment}//! ```")), "{example}");
 }
 
 #[test]
 fn quorum_has_no_import_cycles() {
-    let quorum_dir = repository_root().join("src/quorum");
+    let quorum_dir = repository_root().join("src/yakt/quorum");
     let mut imports = BTreeMap::<String, BTreeSet<String>>::new();
     for file in source_files() {
         let Ok(relative) = file.strip_prefix(&quorum_dir) else { continue };
@@ -405,7 +322,7 @@ fn no_decision_reads_metrics() {
         let name = file.strip_prefix(repository_root().join("src")).unwrap().display().to_string();
         let text = strip_test_modules(&read_file(&file));
         // In files that use openraft, `metrics` is its name for the state of Raft.
-        if !name.starts_with("http/metrics_page") && !uses_import(&text, "openraft") {
+        if !name.starts_with("yakt/http/metrics_page") && !uses_import(&text, "openraft") {
             let code: String = text.split_whitespace().collect();
             reads.extend(pattern.captures_iter(&code).map(|it| (name.clone(), it[1].to_owned())));
         }
@@ -454,14 +371,15 @@ fn type_names_are_unique() {
 
 #[test]
 fn shared_error_constructors_are_used_by_several_files() {
-    let refusal_file = repository_root().join("src/refusal.rs");
+    let refusal_file = repository_root().join("src/core/base/refusal.rs");
     let other_sources: Vec<String> = source_files()
         .iter()
         .filter(|file| **file != refusal_file)
         .map(|file| read_file(file))
         .collect();
     for line in read_file(&refusal_file).lines() {
-        let Some(name) = line.strip_prefix("pub fn ").and_then(first_word) else {
+        let function = line.strip_prefix("pub fn ").or_else(|| line.strip_prefix("pub(crate) fn "));
+        let Some(name) = function.and_then(first_word) else {
             continue;
         };
         let users =
@@ -470,7 +388,7 @@ fn shared_error_constructors_are_used_by_several_files() {
     }
 }
 
-/// Whether the code names this constructor of `refusal.rs`, in a call or an import.
+/// Whether the code names this constructor of `base/refusal.rs`, in a call or an import.
 fn uses_refusal_constructor(code: &str, name: &str) -> bool {
     let is_separator = |c: char| !c.is_alphanumeric() && c != '_';
     let mut uses = code.lines().filter_map(|line| line.split_once("refusal::"));
@@ -519,10 +437,10 @@ fn every_script_prints_usage() {
     }
 }
 
-/// The top-level module of a file: the first part of its path below `src`.
+/// The top-level module of a file: the first part of its path below the folder of its crate.
 fn top_level_module(file: &Path) -> String {
     let relative = file.strip_prefix(repository_root().join("src")).expect("below src");
-    let first_component = relative.components().next().expect("a file");
+    let first_component = relative.components().nth(1).expect("a file");
     first_component.as_os_str().to_string_lossy().trim_end_matches(".rs").to_owned()
 }
 

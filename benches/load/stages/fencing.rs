@@ -9,9 +9,9 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use testkit::client::REQUEST_TIMEOUT;
 use testkit::cluster::{Environment, Subject};
-use yakt::ids::BrokerId;
-use yakt::records::Record;
-use yakt::records::batch::{Batch, CutTail};
+use yakt_core::base::ids::BrokerId;
+use yakt_core::records::Record;
+use yakt_core::records::batch::{Batch, CutTail};
 
 use super::BROKERS;
 use super::topics::{Allocate, Assigned};

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use testkit::cluster::{Cluster, Environment, Subject, quorum_state};
 use tokio::time::timeout;
-use yakt::records::Record;
-use yakt::records::batch::{Batch, CutTail};
+use yakt_core::records::Record;
+use yakt_core::records::batch::{Batch, CutTail};
 
 use super::failover::{measure_leader_kills, wait_for_catch_up};
 use super::fencing::{SESSION_TIMEOUT, signed_delay_ms};

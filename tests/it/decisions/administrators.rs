@@ -2,8 +2,8 @@
 
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
-use yakt::image::Image;
-use yakt::records::Record;
+use yakt_core::image::Image;
+use yakt_core::records::Record;
 
 use super::recorded::{History, Outcome, Step, assert_subset, single_line_debug, sorted_lines};
 

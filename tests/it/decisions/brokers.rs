@@ -3,7 +3,7 @@
 
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
-use yakt::image::Image;
+use yakt_core::image::Image;
 
 use super::recorded::{History, Outcome, Step, assert_subset, single_line_debug};
 

@@ -8,15 +8,15 @@ use std::path::PathBuf;
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::protocol::{Decodable, Encodable, Request};
 use serde_json::Value;
-use yakt::api::{ReadRequest, WriteRequest};
-use yakt::ids::{BrokerId, QuorumView};
-use yakt::image::Image;
-use yakt::records::Record;
-use yakt::records::batch::{Batch, CutTail};
-use yakt::rules::{Caller, DecisionContext, LeaderSoftState, ReadContext};
-use yakt::settings::NodeIdentity;
-use yakt::settings::Settings;
-use yakt::time_and_random::{RandomSource, Ticks};
+use yakt_core::api::{ReadRequest, WriteRequest};
+use yakt_core::base::ids::{BrokerId, QuorumView};
+use yakt_core::base::time_and_random::{RandomSource, Ticks};
+use yakt_core::image::Image;
+use yakt_core::records::Record;
+use yakt_core::records::batch::{Batch, CutTail};
+use yakt_core::rules::{Caller, DecisionContext, LeaderSoftState, ReadContext};
+use yakt_core::settings::NodeIdentity;
+use yakt_core::settings::Settings;
 
 /// One recorded request.
 pub(super) struct Step {

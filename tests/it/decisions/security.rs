@@ -3,9 +3,9 @@
 
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::Request;
-use yakt::ids::Uuid;
-use yakt::image::Image;
-use yakt::records::{AccessControlEntryRecord, DelegationTokenRecord, Record};
+use yakt_core::base::ids::Uuid;
+use yakt_core::image::Image;
+use yakt_core::records::{AccessControlEntryRecord, DelegationTokenRecord, Record};
 
 use super::recorded::{History, Outcome, Step, single_line_debug};
 

@@ -5,9 +5,9 @@ use kafka_protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest,
 };
 use kafka_protocol::protocol::Request;
-use yakt::ids::Uuid;
-use yakt::image::Image;
-use yakt::records::{PartitionRecord, Record, TopicRecord};
+use yakt_core::base::ids::Uuid;
+use yakt_core::image::Image;
+use yakt_core::records::{PartitionRecord, Record, TopicRecord};
 
 use super::recorded::{History, Outcome, Step, assert_subset, sorted_lines};
 

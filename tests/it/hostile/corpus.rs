@@ -8,9 +8,9 @@ use base64::Engine;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use serde_json::Value;
-use yakt::ids::Uuid;
-use yakt::records::Record;
-use yakt::records::batch::{Batch, CutTail};
+use yakt_core::base::ids::Uuid;
+use yakt_core::records::Record;
+use yakt_core::records::batch::{Batch, CutTail};
 
 /// Longer ones teach nothing new.
 const BYTES_MAX: usize = 2_048;
@@ -97,7 +97,7 @@ fn frame_recorded_body(line: &str) -> Vec<u8> {
 
 /// Flexible headers end with tagged fields: none.
 fn header_tagged_fields(api: i16, version: i16) -> Vec<u8> {
-    let api = yakt::ids::ApiKey::try_from(api).unwrap();
+    let api = yakt_core::base::ids::ApiKey::try_from(api).unwrap();
     if api.request_header_version(version) >= 2 { vec![0] } else { Vec::new() }
 }
 

@@ -18,24 +18,24 @@ use kafka_protocol::messages::{
     AddRaftVoterRequest, DescribeQuorumRequest, FetchRequest, FetchSnapshotRequest,
     RemoveRaftVoterRequest, UpdateRaftVoterRequest,
 };
-use yakt::admin::log_files::kafka_quorum_state::KafkaQuorumState;
-use yakt::api::{self, AnyResponse, ApiHandler, message_schemas};
-use yakt::controller::forwarded_request_codec;
-use yakt::controller::leader_router::KafkaRequest;
-use yakt::feed::snapshot_file::next_batch;
-use yakt::ids::{ApiKey, BrokerId, QuorumView, Secret};
-use yakt::image::{Image, SnapshotLoader};
-use yakt::records::Record;
-use yakt::records::batch::{Batch, CutTail};
-use yakt::rules::{Caller, DecisionContext, LeaderSoftState, ReadContext};
-use yakt::settings::split_combined_mode::NewNodeId;
-use yakt::settings::tls::principal_mapping::PrincipalMappingRules;
-use yakt::settings::{self, Settings, config_providers};
-use yakt::time_and_random::{RandomSource, Ticks};
-use yakt::tls::x509::CertificateInfo;
-use yakt::tls::{jks, pem};
-use yakt::wire::envelope;
-use yakt::wire::frame::{FRAME_BYTES_MAX, FrameBuffer, RequestFrameHeader};
+use yakt::internals::admin::log_files::kafka_quorum_state::KafkaQuorumState;
+use yakt::internals::controller::forwarded_request_codec;
+use yakt::internals::controller::leader_router::KafkaRequest;
+use yakt::internals::feed::snapshot_file::next_batch;
+use yakt::internals::security::tls::x509::CertificateInfo;
+use yakt::internals::security::tls::{jks, pem};
+use yakt::internals::wire::envelope;
+use yakt::internals::wire::frame::{FRAME_BYTES_MAX, FrameBuffer, RequestFrameHeader};
+use yakt_core::api::{self, AnyResponse, ApiHandler, message_schemas};
+use yakt_core::base::ids::{ApiKey, BrokerId, QuorumView, Secret};
+use yakt_core::base::time_and_random::{RandomSource, Ticks};
+use yakt_core::image::{Image, SnapshotLoader};
+use yakt_core::records::Record;
+use yakt_core::records::batch::{Batch, CutTail};
+use yakt_core::rules::{Caller, DecisionContext, LeaderSoftState, ReadContext};
+use yakt_core::settings::split_combined_mode::NewNodeId;
+use yakt_core::settings::tls::principal_mapping::PrincipalMappingRules;
+use yakt_core::settings::{self, Settings, config_providers};
 
 /// One way in.
 pub(crate) struct Target {
@@ -54,7 +54,7 @@ pub(crate) const TARGETS: &[Target] = &[
     new_target("batches", fuzz_batches, (1 << 20, 200)),
     new_target("records", fuzz_record, (64 << 10, 200)),
     new_target("snapshots", fuzz_snapshots, (1 << 20, 200)),
-    new_target("peers", yakt::quorum::fuzzing::read, (16 << 10, 50)),
+    new_target("peers", yakt::internals::quorum::fuzzing::read, (16 << 10, 50)),
     new_target("properties", fuzz_properties, (1 << 20, 200)),
     new_target("http", http::fuzz_http_request, (8 << 20, 200)),
     new_target("certificates", fuzz_certificates, (1 << 20, 200)),
@@ -343,7 +343,7 @@ fn fuzz_properties(bytes: &[u8]) {
 
 /// A file of rules for topics.
 fn fuzz_policy_rules(bytes: &[u8]) {
-    use yakt::rules::policy::file;
+    use yakt_core::rules::policy::file;
     drop(file::decode(bytes).and_then(|text| file::parse(&text)));
 }
 

@@ -6,11 +6,11 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use yakt::api::erase;
-use yakt::controller::ChangeSource;
-use yakt::controller::mailbox::Mailbox;
-use yakt::ids::ApiKey;
-use yakt::rules::Caller;
+use yakt::internals::controller::ChangeSource;
+use yakt::internals::controller::mailbox::Mailbox;
+use yakt_core::api::erase;
+use yakt_core::base::ids::ApiKey;
+use yakt_core::rules::Caller;
 
 use super::client::{Client, TIMEOUT, send_raw_request};
 use super::node::Node;

@@ -15,8 +15,8 @@ use kafka_protocol::protocol::Encodable;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
-use yakt::ids::{BrokerId, Uuid};
-use yakt::settings::Settings;
+use yakt_core::base::ids::{BrokerId, Uuid};
+use yakt_core::settings::Settings;
 
 use super::client::{Client, send_raw_request};
 use super::node::Node;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use serde_json::{Value, json};
 use testkit::http;
 pub(super) use testkit::http::{HttpResponse, TIMEOUT};
-use yakt::http::HttpServer;
+use yakt::internals::http::HttpServer;
 
 use super::schema;
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use yakt::records::NoOpRecord;
+use yakt_core::records::NoOpRecord;
 
 use super::client::Client;
 use super::node::Node;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use yakt::controller::BoxedFuture;
-use yakt::controller::leader_router::RemoteLeader;
-use yakt::http::HttpContext;
+use yakt::internals::controller::BoxedFuture;
+use yakt::internals::controller::leader_router::RemoteLeader;
+use yakt::internals::http::HttpContext;
 
 use super::client::Client;
 use super::node::{Node, follower_context, leader_context, start_server};

@@ -8,10 +8,10 @@ use tempfile::TempDir;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
-use yakt::http;
-use yakt::rules::authorize::AclOperation;
-use yakt::security::ConnectionSecurity;
-use yakt::settings::Settings;
+use yakt::internals::http;
+use yakt::internals::security::ConnectionSecurity;
+use yakt_core::rules::access::authorize::AclOperation;
+use yakt_core::settings::Settings;
 
 use super::client::{Client, TIMEOUT};
 use super::node::{Node, leader_context};

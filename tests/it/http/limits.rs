@@ -11,7 +11,7 @@ use testkit::node::{CLUSTER, Node as NodeProcess};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
-use yakt::http::{BODY_BYTES_MAX, HEADERS_MAX};
+use yakt::internals::http::{BODY_BYTES_MAX, HEADERS_MAX};
 
 use super::client::{Client, TIMEOUT, send_raw_request};
 use super::node::Node;

@@ -1,7 +1,7 @@
 //! Tests the list of metrics that `/metrics` exposes.
 
 use serde_json::json;
-use yakt::ids::BrokerId;
+use yakt_core::base::ids::BrokerId;
 
 use super::client::Client;
 use super::node::Node;

@@ -5,34 +5,36 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
-use yakt::api::{ApiResult, WriteRequest, erase};
-use yakt::clock::SystemClock;
-use yakt::controller::cluster_health_monitor::HealthMonitor;
-use yakt::controller::event_loop::ControllerLoop;
-use yakt::controller::leader_router::{AsyncApiHandler, KafkaRequest, LeaderRouter, RemoteLeader};
-use yakt::controller::mailbox::{ControllerHandle, Mailbox};
-use yakt::controller::move_service::MoveService;
-use yakt::controller::quorum_controller::QuorumController;
-use yakt::controller::{
+use yakt::internals::controller::cluster_health_monitor::HealthMonitor;
+use yakt::internals::controller::event_loop::ControllerLoop;
+use yakt::internals::controller::leader_router::{
+    AsyncApiHandler, KafkaRequest, LeaderRouter, RemoteLeader,
+};
+use yakt::internals::controller::mailbox::{ControllerHandle, Mailbox};
+use yakt::internals::controller::move_service::MoveService;
+use yakt::internals::controller::quorum_controller::QuorumController;
+use yakt::internals::controller::{
     BoxedFuture, ChangeSource, Proposal, ProposalOutcome, QuorumEvent, RaftClient,
 };
-use yakt::feed::PublishedState;
-use yakt::feed::delayed_fetch::FetchServer;
-use yakt::feed::metadata_log::{LogHistory, MetadataLog};
-use yakt::feed::record_origin::LoggedBatch;
-use yakt::feed::snapshot_file::SnapshotId;
-use yakt::http::{self, HttpContext, HttpServer, SnapshotMaker};
-use yakt::ids::{ApiKey, BrokerId, Endpoint, QuorumView, Uuid, Voter};
-use yakt::image::Image;
-use yakt::metrics::Metrics;
-use yakt::records::batch::Batch;
-use yakt::refusal::{self, Refusal};
-use yakt::rules::Caller;
-use yakt::security::ConnectionSecurity;
-use yakt::settings::NodeIdentity;
-use yakt::settings::Settings;
-use yakt::settings::listeners::HttpListener;
-use yakt::time_and_random::{Clock, RandomSource};
+use yakt::internals::feed::PublishedState;
+use yakt::internals::feed::delayed_fetch::FetchServer;
+use yakt::internals::feed::metadata_log::{LogHistory, MetadataLog};
+use yakt::internals::feed::record_origin::LoggedBatch;
+use yakt::internals::feed::snapshot_file::SnapshotId;
+use yakt::internals::http::{self, HttpContext, HttpServer, SnapshotMaker};
+use yakt::internals::security::ConnectionSecurity;
+use yakt::internals::system::clock::SystemClock;
+use yakt_core::api::{ApiResult, WriteRequest, erase};
+use yakt_core::base::ids::{ApiKey, BrokerId, Endpoint, QuorumView, Uuid, Voter};
+use yakt_core::base::metrics::Metrics;
+use yakt_core::base::refusal::{self, Refusal};
+use yakt_core::base::time_and_random::{Clock, RandomSource};
+use yakt_core::image::Image;
+use yakt_core::records::batch::Batch;
+use yakt_core::rules::Caller;
+use yakt_core::settings::NodeIdentity;
+use yakt_core::settings::Settings;
+use yakt_core::settings::listeners::HttpListener;
 
 use super::client::Client;
 

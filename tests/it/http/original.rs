@@ -1,7 +1,7 @@
 //! Tests the original endpoints, in the order in which the original's own client calls them.
 
 use serde_json::{Value, json};
-use yakt::ids::Uuid;
+use yakt_core::base::ids::Uuid;
 
 use super::client::Client;
 use super::node::Node;
@@ -310,7 +310,7 @@ async fn kafka_registration_replaces_http_registration() {
                 .await;
         record["fields"]["brokerStatus"].clone()
     };
-    let new_uuid = json!(yakt::ids::base64(incarnation_id).to_string());
+    let new_uuid = json!(yakt_core::base::ids::base64(incarnation_id).to_string());
     assert_eq!(
         (status(&old_uuid).await, status(&new_uuid).await),
         (json!("CLOSED"), json!("INIT"))
@@ -330,7 +330,7 @@ async fn node_info_never_returns_wildcard_address() {
         let info = Client::connect(node.address()).await.get("/get_node_info").await.json();
         assert_eq!(
             (&info["ip"], &info["port"]),
-            (&json!(yakt::sockets::host_name()), &json!(9093))
+            (&json!(yakt::internals::system::sockets::host_name()), &json!(9093))
         );
     }
 }

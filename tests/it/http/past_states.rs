@@ -9,13 +9,13 @@ use axum::response::Response;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tower::ServiceExt;
-use yakt::http::HttpContext;
-use yakt::ids::{BrokerId, Millis, Offset, Stamp, Uuid};
-use yakt::image::Image;
-use yakt::records::{ConfigRecord, PartitionRecord, Record, TopicRecord};
-use yakt::security::TokenValidator;
-use yakt::settings::Settings;
-use yakt::time_and_random::{Clock, Ticks};
+use yakt::internals::http::HttpContext;
+use yakt::internals::security::TokenValidator;
+use yakt_core::base::ids::{BrokerId, Millis, Offset, Stamp, Uuid};
+use yakt_core::base::time_and_random::{Clock, Ticks};
+use yakt_core::image::Image;
+use yakt_core::records::{ConfigRecord, PartitionRecord, Record, TopicRecord};
+use yakt_core::settings::Settings;
 
 use super::client::Client;
 use super::node::Node;
@@ -48,13 +48,13 @@ impl History {
         let settings = Settings::clone(&context.settings);
         context.settings =
             Arc::new(Settings { yakt_history_memory_bytes: bytes_max as i64, ..settings });
-        let router = yakt::http::router(context, TokenValidator::default());
+        let router = yakt::internals::http::router(context, TokenValidator::default());
         Self { node, router, topic_end_offsets: offsets }
     }
 
     fn set_clock(&mut self, clock: TestClock) {
         let context = HttpContext { clock: Arc::new(clock), ..self.node.context.clone() };
-        self.router = yakt::http::router(context, TokenValidator::default());
+        self.router = yakt::internals::http::router(context, TokenValidator::default());
     }
 
     fn get(&self, path: &str) -> impl Future<Output = Response> + use<> {

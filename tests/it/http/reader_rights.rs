@@ -8,8 +8,10 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
-use yakt::rules::authorize::AclOperation::{self, Alter, Create, Describe, DescribeConfigs, Read};
-use yakt::time_and_random::RandomSource;
+use yakt_core::base::time_and_random::RandomSource;
+use yakt_core::rules::access::authorize::AclOperation::{
+    self, Alter, Create, Describe, DescribeConfigs, Read,
+};
 
 use super::client::{HttpResponse, TIMEOUT, send_raw_request};
 use super::node::Node;

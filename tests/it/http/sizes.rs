@@ -20,8 +20,8 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use yakt::rules::authorize::AclOperation;
-use yakt::settings::Settings;
+use yakt_core::rules::access::authorize::AclOperation;
+use yakt_core::settings::Settings;
 
 use super::broker_configs::{heartbeat_request, register_broker};
 use super::client::{Client, send_raw_request};

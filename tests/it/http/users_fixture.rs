@@ -2,10 +2,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use yakt::rules::authorize::AclOperation;
-use yakt::rules::derive_scram_keys::ScramHash;
-use yakt::settings::NodeIdentity;
-use yakt::settings::Settings;
+use yakt_core::rules::access::authorize::AclOperation;
+use yakt_core::rules::access::derive_scram_keys::ScramHash;
+use yakt_core::settings::NodeIdentity;
+use yakt_core::settings::Settings;
 
 use super::node::Node;
 use crate::requests::{self, ALLOW, CLUSTER, TOPIC};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use yakt::feed::snapshot_file::{self, Snapshot, SnapshotHeader, SnapshotId};
-use yakt::ids::{BrokerId, DivergedBroker, Endpoint, Uuid};
-use yakt::rules::authorize::AclOperation;
-use yakt::sockets::host_name;
+use yakt::internals::feed::snapshot_file::{self, Snapshot, SnapshotHeader, SnapshotId};
+use yakt::internals::system::sockets::host_name;
+use yakt_core::base::ids::{BrokerId, DivergedBroker, Endpoint, Uuid};
+use yakt_core::rules::access::authorize::AclOperation;
 
 use super::client::{Client, create_topic_body, send_raw_request};
 use super::node::Node;

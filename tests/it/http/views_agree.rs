@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use testkit::http::{HttpResponse, TIMEOUT, send_request};
 use testkit::node::{CLUSTER, Node, three_voter_configs};
-use yakt::ids::Uuid;
+use yakt_core::base::ids::Uuid;
 
 use super::first_use::record_name;
 use super::original::record_body;

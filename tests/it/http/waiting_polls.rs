@@ -13,8 +13,8 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tower::ServiceExt;
-use yakt::http::HttpContext;
-use yakt::security::TokenValidator;
+use yakt::internals::http::HttpContext;
+use yakt::internals::security::TokenValidator;
 
 use super::client::{Client, TIMEOUT};
 use super::node::{Node, leader_context};
@@ -69,7 +69,7 @@ async fn metrics_count_the_programs_that_wait() {
 #[tokio::test]
 async fn longest_wait_ends_before_haproxy_gives_up() {
     let (context, _state_sender) = leader_context(|_| {}).await;
-    let router = yakt::http::router(context.clone(), TokenValidator::default());
+    let router = yakt::internals::http::router(context.clone(), TokenValidator::default());
     tokio::time::pause();
     for (wait, seconds) in [(44, 44), (50, 45), (60, 45)] {
         let started_at = Instant::now();
@@ -99,7 +99,7 @@ async fn program_that_polls_again_at_a_stopping_node_is_told_to_pause() {
     let (context, _state_sender) = leader_context(|_| {}).await;
     let (state_sender, published) = watch::channel(Arc::clone(&context.published.borrow()));
     let context = HttpContext { published, ..context };
-    let router = yakt::http::router(context.clone(), TokenValidator::default());
+    let router = yakt::internals::http::router(context.clone(), TokenValidator::default());
     tokio::time::pause();
     let (path, started_at) = (poll_path(&context, 30), Instant::now());
     let stop = async {

@@ -11,8 +11,8 @@ use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 use serde_json::json;
 use testkit::node::Node;
 use tokio::net::TcpListener;
-use yakt::clock::SystemClock;
-use yakt::time_and_random::Clock;
+use yakt::internals::system::clock::SystemClock;
+use yakt_core::base::time_and_random::Clock;
 
 use super::Quorum;
 

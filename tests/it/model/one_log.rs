@@ -8,7 +8,7 @@
 use std::fmt;
 
 use stateright::{Model, Property};
-use yakt::quorum::bootstrap_rule::{BootstrapObstacle, VoterState, may_begin};
+use yakt::internals::quorum::bootstrap_rule::{BootstrapObstacle, VoterState, may_begin};
 
 use super::{TitledModel, assert_holds, assert_violates};
 

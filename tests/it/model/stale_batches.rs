@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::fmt;
 
 use stateright::{Model, Property};
-use yakt::quorum::skip_stale_batches::{BatchBase, StaleBatchFence};
+use yakt::internals::quorum::skip_stale_batches::{BatchBase, StaleBatchFence};
 
 use super::{TitledModel, assert_holds, assert_violates, has_wide_bounds};
 

@@ -14,13 +14,13 @@ use kafka_protocol::messages::{
     api_versions_response, describe_quorum_response, fetch_response, fetch_snapshot_response,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, decode_request_header_from_buffer};
-use yakt::clock::SystemClock;
-use yakt::feed::metadata_log::join;
-use yakt::feed::snapshot_file::{self, SnapshotHeader, SnapshotId};
-use yakt::image::Image;
-use yakt::records::Record;
-use yakt::records::batch::Batch;
-use yakt::time_and_random::Clock;
+use yakt::internals::feed::metadata_log::join;
+use yakt::internals::feed::snapshot_file::{self, SnapshotHeader, SnapshotId};
+use yakt::internals::system::clock::SystemClock;
+use yakt_core::base::time_and_random::Clock;
+use yakt_core::image::Image;
+use yakt_core::records::Record;
+use yakt_core::records::batch::Batch;
 
 pub(super) const CLUSTER_ID: &str = "observed";
 /// That of Kafka 3.9.

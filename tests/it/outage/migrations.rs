@@ -9,7 +9,7 @@ use testkit::broker::{BrokerIdentity, heartbeat_request, register};
 use testkit::controller::Controller;
 use testkit::outage::Outage;
 use testkit::process::Process;
-use yakt::ids::Uuid;
+use yakt_core::base::ids::Uuid;
 
 use super::{environment, report_directory};
 use crate::binary::yakt_command;

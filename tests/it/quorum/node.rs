@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::timeout;
-use yakt::clock::SystemClock;
-use yakt::controller::{Proposal, ProposalOutcome, QuorumEvent};
-use yakt::feed::PublishedState;
-use yakt::ids::{Epoch, Uuid};
-use yakt::image::Image;
-use yakt::quorum::{Quorum, QuorumEvents};
-use yakt::records::batch::Batch;
-use yakt::records::{Record, TopicRecord};
-use yakt::security::ConnectionSecurity;
-use yakt::settings::Settings;
-use yakt::time_and_random::Clock;
+use yakt::internals::controller::{Proposal, ProposalOutcome, QuorumEvent};
+use yakt::internals::feed::PublishedState;
+use yakt::internals::quorum::{Quorum, QuorumEvents};
+use yakt::internals::security::ConnectionSecurity;
+use yakt::internals::system::clock::SystemClock;
+use yakt_core::base::ids::{Epoch, Uuid};
+use yakt_core::base::time_and_random::Clock;
+use yakt_core::image::Image;
+use yakt_core::records::batch::Batch;
+use yakt_core::records::{Record, TopicRecord};
+use yakt_core::settings::Settings;
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 

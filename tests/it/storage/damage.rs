@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use yakt::clock::SystemClock;
-use yakt::controller::RaftClient;
-use yakt::image::Image;
-use yakt::quorum::Quorum;
-use yakt::records::NoOpRecord;
-use yakt::security::ConnectionSecurity;
-use yakt::settings::Settings;
+use yakt::internals::controller::RaftClient;
+use yakt::internals::quorum::Quorum;
+use yakt::internals::security::ConnectionSecurity;
+use yakt::internals::system::clock::SystemClock;
+use yakt_core::image::Image;
+use yakt_core::records::NoOpRecord;
+use yakt_core::settings::Settings;
 
 use super::storage_settings;
 use crate::quorum::node::{Decider, Node};

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use yakt::controller::{ProposalOutcome, RaftClient};
-use yakt::records::{ConfigRecord, Record};
+use yakt::internals::controller::{ProposalOutcome, RaftClient};
+use yakt_core::records::{ConfigRecord, Record};
 
 use super::mount::Mount;
 use crate::binary::{start_standalone, successful_stdout, yakt_command};

@@ -1,6 +1,6 @@
 //! Tests a broker crash in every order relative to the other events of its session.
 
-use yakt::ids::BrokerId;
+use yakt_core::base::ids::BrokerId;
 
 use super::single_leader::LeaderFixture;
 

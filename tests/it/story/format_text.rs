@@ -10,11 +10,11 @@ use kafka_protocol::messages::{
     CreateTopicsResponse, DeleteTopicsResponse, ExpireDelegationTokenResponse,
     IncrementalAlterConfigsResponse, RenewDelegationTokenResponse, UpdateFeaturesResponse,
 };
-use yakt::controller::quorum_controller::RequestResult;
-use yakt::ids::{BrokerId, TopicId};
-use yakt::image::Image;
-use yakt::records::batch::Batch;
-use yakt::records::{EntityData, Record};
+use yakt::internals::controller::quorum_controller::RequestResult;
+use yakt_core::base::ids::{BrokerId, TopicId};
+use yakt_core::image::Image;
+use yakt_core::records::batch::Batch;
+use yakt_core::records::{EntityData, Record};
 
 /// The records of a batch, a line each. `image_before` is the image that it meets: it knows the names.
 pub(super) fn format_batch(image_before: &Image, batch: &Batch) -> Vec<String> {

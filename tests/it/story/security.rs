@@ -5,10 +5,11 @@ use kafka_protocol::messages::alter_user_scram_credentials_request::ScramCredent
 use kafka_protocol::messages::create_delegation_token_request::CreatableRenewers;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::*;
-use yakt::api::erase;
-use yakt::ids::Secret;
-use yakt::rules::{Caller, delegation_tokens};
-use yakt::settings::Settings;
+use yakt_core::api::erase;
+use yakt_core::base::ids::Secret;
+use yakt_core::rules::Caller;
+use yakt_core::rules::access::delegation_tokens;
+use yakt_core::settings::Settings;
 
 use super::single_leader::LeaderFixture;
 use crate::requests::{self, ALLOW, DENY, READ, TOPIC, str_bytes};

@@ -18,18 +18,18 @@ use kafka_protocol::messages::{
     UpdateFeaturesRequest,
 };
 use testkit::broker::heartbeat_request;
-use yakt::api::{AnyWriteRequest, erase};
-use yakt::controller::quorum_controller::{
+use yakt::internals::controller::quorum_controller::{
     ControllerEvent, QueuedRequest, QuorumController, RequestResult, SeenHeartbeat, StepEffects,
     StepTime,
 };
-use yakt::controller::{ChangeSource, ProposalOutcome, QuorumEvent};
-use yakt::ids::{BrokerId, Endpoint, Uuid, Voter};
-use yakt::image::Image;
-use yakt::rules::{BrokerFetch, Caller, DisconnectedBroker};
-use yakt::settings::NodeIdentity;
-use yakt::settings::Settings;
-use yakt::time_and_random::{RandomSource, Ticks};
+use yakt::internals::controller::{ChangeSource, ProposalOutcome, QuorumEvent};
+use yakt_core::api::{AnyWriteRequest, erase};
+use yakt_core::base::ids::{BrokerId, Endpoint, Uuid, Voter};
+use yakt_core::base::time_and_random::{RandomSource, Ticks};
+use yakt_core::image::Image;
+use yakt_core::rules::{BrokerFetch, Caller, DisconnectedBroker};
+use yakt_core::settings::NodeIdentity;
+use yakt_core::settings::Settings;
 
 use super::{format_text, security};
 use crate::requests::{self, str_bytes};

@@ -12,12 +12,12 @@ fn assert_all_have_forms(names: impl IntoIterator<Item = String>) {
 
 #[test]
 fn every_api_has_a_form() {
-    assert_all_have_forms(yakt::api::TABLE.iter().map(|api| format!("{:?}", api.key)));
+    assert_all_have_forms(yakt_core::api::TABLE.iter().map(|api| format!("{:?}", api.key)));
 }
 
 #[test]
 fn every_route_has_a_form() {
-    let table = read_file(&repository_root().join("src/http.rs"));
+    let table = read_file(&repository_root().join("src/yakt/http.rs"));
     let mut routes = Vec::new();
     let mut method = String::new();
     for line in table.lines().map(str::trim) {

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::UnregisterControllerRequest;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable, Message, Request, StrBytes};
-use yakt::ids::ApiKey;
+use yakt_core::base::ids::ApiKey;
 
 /// One API as a client knows it.
 pub(super) struct Api {

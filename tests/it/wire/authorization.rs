@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use yakt::feed::PublishedState;
-use yakt::ids::{ApiKey, BrokerId, Uuid};
-use yakt::image::Image;
-use yakt::metrics::CloseReason;
-use yakt::records::{AccessControlEntryRecord, Record, RegisterBrokerRecord};
-use yakt::settings::Settings;
+use yakt::internals::feed::PublishedState;
+use yakt_core::base::ids::{ApiKey, BrokerId, Uuid};
+use yakt_core::base::metrics::CloseReason;
+use yakt_core::image::Image;
+use yakt_core::records::{AccessControlEntryRecord, Record, RegisterBrokerRecord};
+use yakt_core::settings::Settings;
 
 use super::apis::api;
 use super::envelopes::{ALICE, V4, send_envelope, unregister_request};

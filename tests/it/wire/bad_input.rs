@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use yakt::ids::ApiKey;
-use yakt::metrics::CloseReason;
-use yakt::settings::Settings;
+use yakt_core::base::ids::ApiKey;
+use yakt_core::base::metrics::CloseReason;
+use yakt_core::settings::Settings;
 
 use super::server::{Server, request_frame, state_with_leader};
 
@@ -166,7 +166,7 @@ async fn random_bytes_never_crash_the_server() {
         let mut client = server.connect().await;
         // Mostly in a frame, with a key and version that exist, so that it comes as far as it can.
         let garbage: Vec<u8> = (0..random()).map(|_| random() & random()).collect();
-        let row = &yakt::api::TABLE[usize::from(round) % yakt::api::TABLE.len()];
+        let row = &yakt_core::api::TABLE[usize::from(round) % yakt_core::api::TABLE.len()];
         match round % 4 {
             0 => client.send_bytes(&garbage).await,
             _ => client.send_request(row.key as i16, *row.versions.end(), 1, &garbage).await,

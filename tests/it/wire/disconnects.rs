@@ -9,11 +9,11 @@ use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::protocol::Encodable;
 use testkit::broker::heartbeat_request;
 use tokio::net::{TcpListener, TcpStream};
-use yakt::feed::PublishedState;
-use yakt::ids::{ApiKey, BrokerId, Stamp};
-use yakt::records::{BrokerEndpoint, RegisterBrokerRecord};
-use yakt::rules::BrokerFetch;
-use yakt::settings::Settings;
+use yakt::internals::feed::PublishedState;
+use yakt_core::base::ids::{ApiKey, BrokerId, Stamp};
+use yakt_core::records::{BrokerEndpoint, RegisterBrokerRecord};
+use yakt_core::rules::BrokerFetch;
+use yakt_core::settings::Settings;
 
 use super::server::{Client, Server, TIMEOUT, state_with_leader};
 

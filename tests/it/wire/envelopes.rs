@@ -5,13 +5,13 @@ use kafka_protocol::messages::{
     AllocateProducerIdsResponse, DescribeQuorumRequest, EnvelopeRequest, EnvelopeResponse,
 };
 use kafka_protocol::protocol::{Decodable, Encodable};
-use yakt::controller::cluster_health_monitor::health_question;
-use yakt::controller::forwarded_request_codec::CALL_KEY;
-use yakt::ids::ApiKey;
-use yakt::metrics::CloseReason;
-use yakt::refusal;
-use yakt::settings::NodeIdentity;
-use yakt::settings::Settings;
+use yakt::internals::controller::cluster_health_monitor::health_question;
+use yakt::internals::controller::forwarded_request_codec::CALL_KEY;
+use yakt_core::base::ids::ApiKey;
+use yakt_core::base::metrics::CloseReason;
+use yakt_core::base::refusal;
+use yakt_core::settings::NodeIdentity;
+use yakt_core::settings::Settings;
 
 use super::apis::api;
 use super::server::{Client, Server, request_frame, state_with_leader};

@@ -1,10 +1,10 @@
 //! Sends the listener the requests that real brokers, tools and clients sent to Apache Kafka 4.3.1.
 
 use bytes::Bytes;
-use yakt::api::TABLE;
-use yakt::api::message_schemas;
-use yakt::ids::ApiKey;
-use yakt::wire::frame::RequestFrameHeader;
+use yakt::internals::wire::frame::RequestFrameHeader;
+use yakt_core::api::TABLE;
+use yakt_core::api::message_schemas;
+use yakt_core::base::ids::ApiKey;
 
 use super::apis::api;
 use super::server::Server;

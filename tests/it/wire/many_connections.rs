@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
-use yakt::ids::ApiKey;
-use yakt::metrics::CloseReason;
-use yakt::settings::Settings;
-use yakt::wire::connection::IN_FLIGHT_MAX;
-use yakt::wire::connection_limits::ConnectionLimits;
+use yakt::internals::wire::connection::IN_FLIGHT_MAX;
+use yakt::internals::wire::connection_limits::ConnectionLimits;
+use yakt_core::base::ids::ApiKey;
+use yakt_core::base::metrics::CloseReason;
+use yakt_core::settings::Settings;
 
 use super::server::{
     Client, PEER_KEY, Server, TIMEOUT, request_frame, state_with_large_topic, state_with_leader,

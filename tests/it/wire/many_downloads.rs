@@ -10,8 +10,8 @@ use kafka_protocol::messages::fetch_snapshot_request::{
 };
 use kafka_protocol::messages::{FetchSnapshotRequest, FetchSnapshotResponse, TopicName};
 use testkit::node::{Node, decode_response_body, encode_request};
-use yakt::feed::snapshot_file;
-use yakt::ids::METADATA_TOPIC;
+use yakt::internals::feed::snapshot_file;
+use yakt_core::base::ids::METADATA_TOPIC;
 
 use crate::binary::{start_standalone, temp_directory};
 use crate::requests;
@@ -48,7 +48,7 @@ fn start_with_snapshot(root: &Path) -> (Node, FetchSnapshotRequest, Vec<u8>) {
     (node, request, content)
 }
 
-/// Each chunk is allocated on one thread and freed on another: see `src/environment/allocator.rs`.
+/// Each chunk is allocated on one thread and freed on another: see `src/yakt/system/environment/allocator.rs`.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "it reads /proc")]
 fn memory_of_sent_chunks_is_used_again() {

@@ -5,9 +5,9 @@ use bytes::BytesMut;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{DeleteTopicsRequest, EnvelopeRequest, MetadataRequest, TopicName};
 use kafka_protocol::protocol::Encodable;
-use yakt::ids::ApiKey;
-use yakt::metrics::CloseReason;
-use yakt::settings::Settings;
+use yakt_core::base::ids::ApiKey;
+use yakt_core::base::metrics::CloseReason;
+use yakt_core::settings::Settings;
 
 use super::envelopes::ALICE;
 use super::pipelining::sample_body;

@@ -6,15 +6,15 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use kafka_protocol::messages::{CreateTopicsResponse, MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
-use yakt::clock::SystemClock;
-use yakt::controller::large_reads::{RUNNING_READS_MAX, SMALL_READ_ITEMS_MAX};
-use yakt::feed::QuorumContact;
-use yakt::ids::{ApiKey, BrokerId, Offset, Stamp, Uuid, Voter};
-use yakt::metrics::CloseReason;
-use yakt::records::{FeatureLevelRecord, Record};
-use yakt::settings::Settings;
-use yakt::time_and_random::Clock;
-use yakt::wire::connection::IN_FLIGHT_MAX;
+use yakt::internals::controller::large_reads::{RUNNING_READS_MAX, SMALL_READ_ITEMS_MAX};
+use yakt::internals::feed::QuorumContact;
+use yakt::internals::system::clock::SystemClock;
+use yakt::internals::wire::connection::IN_FLIGHT_MAX;
+use yakt_core::base::ids::{ApiKey, BrokerId, Offset, Stamp, Uuid, Voter};
+use yakt_core::base::metrics::CloseReason;
+use yakt_core::base::time_and_random::Clock;
+use yakt_core::records::{FeatureLevelRecord, Record};
+use yakt_core::settings::Settings;
 
 use super::apis::api;
 use super::server::{

@@ -4,10 +4,10 @@
 
 use std::time::Duration;
 
-use yakt::controller::forwarded_request_codec::{CHANGE_KEY, COMMAND_VERSION};
-use yakt::ids::ApiKey;
-use yakt::metrics::CloseReason;
-use yakt::settings::Settings;
+use yakt::internals::controller::forwarded_request_codec::{CHANGE_KEY, COMMAND_VERSION};
+use yakt_core::base::ids::ApiKey;
+use yakt_core::base::metrics::CloseReason;
+use yakt_core::settings::Settings;
 
 use super::apis::api;
 use super::authorization::{CLUSTER_ACTION, settings_with_authorizer, state_with_acls};

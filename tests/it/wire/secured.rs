@@ -9,12 +9,12 @@ use rcgen::{CertificateParams, KeyPair};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use yakt::api::TABLE;
-use yakt::ids::{ApiKey, Endpoint};
-use yakt::metrics::{CloseReason, LoginFailure};
-use yakt::security::ConnectionSecurity;
-use yakt::settings::{Settings, listener_security, parse_properties};
-use yakt::sockets::ConnectionStream;
+use yakt::internals::security::ConnectionSecurity;
+use yakt::internals::system::sockets::ConnectionStream;
+use yakt_core::api::TABLE;
+use yakt_core::base::ids::{ApiKey, Endpoint};
+use yakt_core::base::metrics::{CloseReason, LoginFailure};
+use yakt_core::settings::{Settings, listener_security, parse_properties};
 
 use super::apis::api;
 use super::server::{PEER_KEY, Server, TIMEOUT, state_with_large_topic, state_with_leader};
@@ -246,10 +246,7 @@ async fn request_during_login_gets_illegal_sasl_state() {
             assert_eq!(handshake[..2], [0, 0]);
             let (api, body) = (api(row.key), (api(row.key).sample_request)(version).unwrap());
             let response = client.send_and_receive(row.key, version, &body).await;
-            // Clients read what they do not understand in the oldest version of this one.
-            let response_version =
-                if row.key == ApiKey::ApiVersions && version > 4 { 0 } else { version };
-            let text = response.map(|bytes| (api.read_response)(bytes, response_version));
+            let text = response.map(|bytes| (api.read_response)(bytes, version));
             let is_expected = match &text {
                 None => WITHOUT_TOP_LEVEL_ERROR.contains(&row.key),
                 Some(Ok(_))

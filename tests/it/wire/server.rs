@@ -13,33 +13,35 @@ use kafka_protocol::messages::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, oneshot, watch};
-use yakt::api::{AnyResponse, AnyWriteRequest, ApiResult};
-use yakt::clock::SystemClock;
-use yakt::controller::forwarded_request_codec::CALL_KEY;
-use yakt::controller::large_reads::SMALL_READ_ITEMS_MAX;
-use yakt::controller::leader_router::{AsyncApiHandler, KafkaRequest, LeaderRouter, RemoteLeader};
-use yakt::controller::mailbox::Mailbox;
-use yakt::controller::move_service::MoveService;
-use yakt::controller::quorum_controller::{RequestResult, RequestTimes};
-use yakt::controller::{BoxedFuture, ChangeSource};
-use yakt::features::METADATA_VERSION;
-use yakt::feed::PublishedState;
-use yakt::feed::delayed_fetch::FetchServer;
-use yakt::ids::{ApiKey, BrokerId, Endpoint, Stamp, Uuid, Voter};
-use yakt::metrics::{CloseReason, Metrics};
-use yakt::records::{FeatureLevelRecord, PartitionRecord, Record, TopicRecord};
-use yakt::refusal::{self, Refusal};
-use yakt::rules::{
+use yakt::internals::controller::forwarded_request_codec::CALL_KEY;
+use yakt::internals::controller::large_reads::SMALL_READ_ITEMS_MAX;
+use yakt::internals::controller::leader_router::{
+    AsyncApiHandler, KafkaRequest, LeaderRouter, RemoteLeader,
+};
+use yakt::internals::controller::mailbox::Mailbox;
+use yakt::internals::controller::move_service::MoveService;
+use yakt::internals::controller::quorum_controller::{RequestResult, RequestTimes};
+use yakt::internals::controller::{BoxedFuture, ChangeSource};
+use yakt::internals::feed::PublishedState;
+use yakt::internals::feed::delayed_fetch::FetchServer;
+use yakt::internals::security::ConnectionSecurity;
+use yakt::internals::system::clock::SystemClock;
+use yakt::internals::wire::connection_limits::ConnectionLimits;
+use yakt::internals::wire::context::{PeerRequest, PeerRequestHandler, WireContext};
+use yakt::internals::wire::dispatch::Dispatcher;
+use yakt::internals::wire::memory_budget::{BIG_BYTES_MAX, MemoryBudget};
+use yakt::internals::wire::{self, KafkaListeners};
+use yakt_core::api::{AnyResponse, AnyWriteRequest, ApiResult};
+use yakt_core::base::features::METADATA_VERSION;
+use yakt_core::base::ids::{ApiKey, BrokerId, Endpoint, Stamp, Uuid, Voter};
+use yakt_core::base::metrics::{CloseReason, Metrics};
+use yakt_core::base::refusal::{self, Refusal};
+use yakt_core::base::time_and_random::{Clock, RandomSource, Ticks};
+use yakt_core::records::{FeatureLevelRecord, PartitionRecord, Record, TopicRecord};
+use yakt_core::rules::{
     BrokerFetch, Caller, DecisionContext, DisconnectedBroker, LeaderSoftState, ReadContext,
 };
-use yakt::security::ConnectionSecurity;
-use yakt::settings::Settings;
-use yakt::time_and_random::{Clock, RandomSource, Ticks};
-use yakt::wire::connection_limits::ConnectionLimits;
-use yakt::wire::context::{PeerRequest, PeerRequestHandler, WireContext};
-use yakt::wire::dispatch::Dispatcher;
-use yakt::wire::memory_budget::{BIG_BYTES_MAX, MemoryBudget};
-use yakt::wire::{self, KafkaListeners};
+use yakt_core::settings::Settings;
 
 /// How long a test waits for what must come.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);

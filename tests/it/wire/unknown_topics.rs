@@ -2,10 +2,10 @@
 
 use kafka_protocol::messages::{CreateTopicsResponse, MetadataResponse};
 use kafka_protocol::protocol::{Decodable, Encodable};
-use yakt::feed::PublishedState;
-use yakt::ids::{ApiKey, BrokerId, Offset, Stamp, Uuid};
-use yakt::records::{PartitionRecord, Record, RegisterBrokerRecord, TopicRecord};
-use yakt::settings::Settings;
+use yakt::internals::feed::PublishedState;
+use yakt_core::base::ids::{ApiKey, BrokerId, Offset, Stamp, Uuid};
+use yakt_core::records::{PartitionRecord, Record, RegisterBrokerRecord, TopicRecord};
+use yakt_core::settings::Settings;
 
 use super::server::{Client, Server, state_with_leader};
 

@@ -2,12 +2,12 @@
 
 use kafka_protocol::messages::ApiVersionsResponse;
 use kafka_protocol::protocol::Decodable;
-use yakt::api::TABLE;
-use yakt::features::METADATA_VERSION;
-use yakt::ids::{ApiKey, BrokerId, Stamp};
-use yakt::metrics::CloseReason;
-use yakt::records::{BrokerFeature, FeatureLevelRecord, Record, RegisterBrokerRecord};
-use yakt::settings::Settings;
+use yakt_core::api::TABLE;
+use yakt_core::base::features::METADATA_VERSION;
+use yakt_core::base::ids::{ApiKey, BrokerId, Stamp};
+use yakt_core::base::metrics::CloseReason;
+use yakt_core::records::{BrokerFeature, FeatureLevelRecord, Record, RegisterBrokerRecord};
+use yakt_core::settings::Settings;
 
 use super::apis::api;
 use super::envelopes::{ALICE, V4, send_envelope};

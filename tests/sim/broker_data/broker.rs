@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::messages::{BrokerHeartbeatResponse, BrokerRegistrationResponse};
 use testkit::broker::heartbeat_request;
-use yakt::api::erase;
-use yakt::controller::quorum_controller::{ControllerEvent, SeenHeartbeat};
-use yakt::ids::{BrokerEpoch, BrokerId, Offset, Uuid};
-use yakt::image::Image;
+use yakt::internals::controller::quorum_controller::{ControllerEvent, SeenHeartbeat};
+use yakt_core::api::erase;
+use yakt_core::base::ids::{BrokerEpoch, BrokerId, Offset, Uuid};
+use yakt_core::image::Image;
 
 use super::cluster::{CLUSTER_ID, Cluster, HEARTBEAT_INTERVAL_MS};
 use super::disk::Disk;

@@ -4,9 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use yakt::ids::{BrokerId, Epoch};
-use yakt::image::{Image, Partition, PartitionView};
-use yakt::records::Record;
+use yakt_core::base::ids::{BrokerId, Epoch};
+use yakt_core::image::{Image, Partition, PartitionView};
+use yakt_core::records::Record;
 
 use super::broker::Broker;
 use super::cluster::{Cluster, HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use yakt::ids::Epoch;
+use yakt_core::base::ids::Epoch;
 
 use super::cluster::{BROKERS, Cluster};
 use super::partition_log::LogRecord;

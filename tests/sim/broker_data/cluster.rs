@@ -1,23 +1,23 @@
 //! The controller and the time.
 
-use crate::settings::NodeIdentity;
 use std::any::Any;
 use std::sync::{Arc, mpsc};
+use yakt_core::settings::NodeIdentity;
 
-use yakt::api::{AnyWriteRequest, erase};
-use yakt::controller::quorum_controller::{
+use yakt::internals::controller::quorum_controller::{
     ControllerEvent, QueuedRequest, QuorumController, RequestResult, StepEffects, StepTime,
 };
-use yakt::controller::{ChangeSource, ProposalOutcome, QuorumEvent};
-use yakt::features::ELR_VERSION;
-use yakt::format::initial_feature_levels::InitialFeatureLevels;
-use yakt::ids::{BrokerId, Endpoint, Epoch, Stamp, Uuid, Voter};
-use yakt::image::Image;
-use yakt::records::Record;
-use yakt::records::batch::Batch;
-use yakt::rules::{Caller, periodic_tasks};
-use yakt::settings::Settings;
-use yakt::time_and_random::{RandomSource, Ticks};
+use yakt::internals::controller::{ChangeSource, ProposalOutcome, QuorumEvent};
+use yakt::internals::format::initial_feature_levels::InitialFeatureLevels;
+use yakt_core::api::{AnyWriteRequest, erase};
+use yakt_core::base::features::ELR_VERSION;
+use yakt_core::base::ids::{BrokerId, Endpoint, Epoch, Stamp, Uuid, Voter};
+use yakt_core::base::time_and_random::{RandomSource, Ticks};
+use yakt_core::image::Image;
+use yakt_core::records::Record;
+use yakt_core::records::batch::Batch;
+use yakt_core::rules::{Caller, periodic_tasks};
+use yakt_core::settings::Settings;
 
 use super::broker::Broker;
 use super::checks::{Checks, Invariant};

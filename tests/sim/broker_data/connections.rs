@@ -4,11 +4,11 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-use yakt::controller::quorum_controller::ControllerEvent;
-use yakt::ids::{BrokerEpoch, BrokerId};
-use yakt::rules::broker_crash_detection::BrokerConnections;
-use yakt::rules::{BrokerFetch, DisconnectedBroker};
-use yakt::time_and_random::Ticks;
+use yakt::internals::controller::quorum_controller::ControllerEvent;
+use yakt_core::base::ids::{BrokerEpoch, BrokerId};
+use yakt_core::base::time_and_random::Ticks;
+use yakt_core::rules::brokers::broker_crash_detection::BrokerConnections;
+use yakt_core::rules::{BrokerFetch, DisconnectedBroker};
 
 use super::cluster::{BROKERS, Cluster, Defect, Variant};
 

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use kafka_protocol::messages::assign_replicas_to_dirs_request::{
     DirectoryData, PartitionData, TopicData,
 };
-use yakt::ids::{BrokerEpoch, BrokerId, Uuid};
-use yakt::image::Image;
+use yakt_core::base::ids::{BrokerEpoch, BrokerId, Uuid};
+use yakt_core::image::Image;
 
 use super::partition_log::PartitionLog;
 use super::replication::{PartitionKey, partition_key};

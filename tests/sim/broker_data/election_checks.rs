@@ -2,9 +2,9 @@
 
 use std::fmt::Write;
 
-use yakt::ids::BrokerId;
-use yakt::image::{Image, Partition, PartitionView};
-use yakt::rules::maintenance::demotions::Demotions;
+use yakt_core::base::ids::BrokerId;
+use yakt_core::image::{Image, Partition, PartitionView};
+use yakt_core::rules::maintenance::demotions::Demotions;
 
 use super::checks::{Invariant, partition_name};
 use super::cluster::{Cluster, SESSION_TIMEOUT_MS};

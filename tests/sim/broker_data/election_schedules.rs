@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use yakt::time_and_random::RandomSource;
+use yakt_core::base::time_and_random::RandomSource;
 
 use super::cluster::{Cluster, Defect, SESSION_TIMEOUT_MS, Variant};
 use super::election_checks::{ElectionCounts, LossPattern};

@@ -1,6 +1,6 @@
 //! The effect of each fault.
 
-use yakt::ids::BrokerId;
+use yakt_core::base::ids::BrokerId;
 
 use super::broker::CRASH_LOOP_MS;
 use super::cluster::{BROKERS, Cluster};

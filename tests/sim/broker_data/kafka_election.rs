@@ -1,8 +1,8 @@
 //! The leader that Apache Kafka's controller elects for a partition that has lost its leader
 //! (`PartitionChangeBuilder.electAnyLeader`, 4.3.1). It uses none of YAKt's rules, and keeps the ELR and the last leader itself.
 
-use yakt::ids::{BrokerId, directory};
-use yakt::image::{Image, Partition, PartitionView};
+use yakt_core::base::ids::{BrokerId, directory};
+use yakt_core::image::{Image, Partition, PartitionView};
 
 /// A leader, and the rule by which Kafka elects it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,8 +5,8 @@ use std::ops::Range;
 
 use kafka_protocol::messages::AlterPartitionRequest;
 use kafka_protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
-use yakt::ids::BrokerId;
-use yakt::image::{Image, Partition, PartitionView};
+use yakt_core::base::ids::BrokerId;
+use yakt_core::image::{Image, Partition, PartitionView};
 
 use super::partition_log::PartitionLog;
 

@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use yakt::controller::quorum_controller::ControllerEvent;
-use yakt::ids::{BrokerEpoch, BrokerId};
-use yakt::image::Image;
-use yakt::rules::replica_logs::isr_history::IsrHistory;
-use yakt::rules::replica_logs::log_search::{DivergingEpoch, LogSearch};
-use yakt::rules::replica_logs::{LogQuery, QueryFailure, QueryResult, ReplicaLogs};
+use yakt::internals::controller::quorum_controller::ControllerEvent;
+use yakt_core::base::ids::{BrokerEpoch, BrokerId};
+use yakt_core::image::Image;
+use yakt_core::rules::elections::replica_logs::isr_history::IsrHistory;
+use yakt_core::rules::elections::replica_logs::log_search::{DivergingEpoch, LogSearch};
+use yakt_core::rules::elections::replica_logs::{LogQuery, QueryFailure, QueryResult, ReplicaLogs};
 
 use super::cluster::{Cluster, Defect};
 

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc;
 
-use yakt::api::yakt_only::{MaintenanceAction, MaintenanceRequest, YaktResponse};
-use yakt::api::{AnyResponse, AnyWriteRequest};
-use yakt::ids::{BrokerId, Uuid};
-use yakt::image::{Image, PartitionView};
-use yakt::refusal::Refusal;
-use yakt::rules::maintenance::broker_reliability::RequestMark;
-use yakt::rules::maintenance::demotions::{DemotionState, Demotions};
-use yakt::rules::{Decision, DecisionContext};
+use yakt_core::api::yakt_only::{MaintenanceAction, MaintenanceRequest, YaktResponse};
+use yakt_core::api::{AnyResponse, AnyWriteRequest};
+use yakt_core::base::ids::{BrokerId, Uuid};
+use yakt_core::base::refusal::Refusal;
+use yakt_core::image::{Image, PartitionView};
+use yakt_core::rules::maintenance::broker_reliability::RequestMark;
+use yakt_core::rules::maintenance::demotions::{DemotionState, Demotions};
+use yakt_core::rules::{Decision, DecisionContext};
 
 use super::checks::Invariant;
 use super::cluster::{Cluster, Defect, HEARTBEAT_INTERVAL_MS, Variant};

@@ -6,22 +6,23 @@ use kafka_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
 use kafka_protocol::messages::{AlterPartitionReassignmentsRequest, TopicName};
-use yakt::api::erase;
-use yakt::api::yakt_only::{
+use yakt::internals::controller::read_context::view;
+use yakt::internals::feed::PublishedState;
+use yakt_core::api::erase;
+use yakt_core::api::yakt_only::{
     MovesAction, MovesRequest, PolicyAction, PolicyRequest, RestoreTopic, RestoredPartition,
     YaktRequest,
 };
-use yakt::controller::read_context::view;
-use yakt::feed::PublishedState;
-use yakt::ids::{BrokerId, Uuid};
-use yakt::image::Image;
-use yakt::rules::Caller;
-use yakt::rules::maintenance::protected_replicas::DeferredRemovals;
-use yakt::rules::moves::intent::MoveIntent;
-use yakt::rules::moves::report::{MoveState, MovesReport};
-use yakt::rules::moves::round::MoveRound;
-use yakt::rules::moves::scheduler::MoveScheduler;
-use yakt::rules::moves::{MoveContext, throttles};
+use yakt_core::base::ids::{BrokerId, Uuid};
+use yakt_core::image::Image;
+use yakt_core::moves::MoveContext;
+use yakt_core::moves::report::{MoveState, MovesReport};
+use yakt_core::moves::round::MoveRound;
+use yakt_core::moves::scheduler::MoveScheduler;
+use yakt_core::rules::Caller;
+use yakt_core::rules::maintenance::protected_replicas::DeferredRemovals;
+use yakt_core::rules::stored_state::move_intent::MoveIntent;
+use yakt_core::rules::stored_state::move_throttles;
 
 use super::broker::Broker;
 use super::checks::Invariant;
@@ -125,7 +126,7 @@ impl Cluster {
         self.send_request(Box::new(round), 0);
         let has_ended = is_stored
             && MoveIntent::of(&self.image).rebalance.is_none()
-            && !throttles::has_rates(&self.image);
+            && !move_throttles::has_rates(&self.image);
         self.operator.is_rebalance_stored = (!has_ended).then_some(is_stored);
     }
 

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use yakt::ids::{BrokerEpoch, BrokerId, Offset, directory};
-use yakt::image::{Image, Partition, PartitionView};
-use yakt::records::Record;
+use yakt_core::base::ids::{BrokerEpoch, BrokerId, Offset, directory};
+use yakt_core::image::{Image, Partition, PartitionView};
+use yakt_core::records::Record;
 
 use super::cluster::{BROKERS, Cluster};
 use super::kafka_election::{KafkaChoice, KafkaRule, KafkaState, is_acceptable, kafka_choice};

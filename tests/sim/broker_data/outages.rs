@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use yakt::ids::BrokerId;
+use yakt_core::base::ids::BrokerId;
 
 use super::checks::{Invariant, LossCause};
 use super::cluster::{Cluster, Defect, Variant};

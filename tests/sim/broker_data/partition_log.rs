@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use yakt::ids::{Epoch, Uuid};
+use yakt_core::base::ids::{Epoch, Uuid};
 
 /// The operating system has written a record to the disk after this time.
 pub(crate) const FLUSH_MS_MAX: i64 = 35_000;

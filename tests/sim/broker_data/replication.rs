@@ -3,9 +3,9 @@
 //! fetched, which may be old.
 
 use kafka_protocol::messages::AssignReplicasToDirsRequest;
-use yakt::api::erase;
-use yakt::ids::{BrokerId, PartitionIndex, TopicId};
-use yakt::image::{Image, PartitionView};
+use yakt_core::api::erase;
+use yakt_core::base::ids::{BrokerId, PartitionIndex, TopicId};
+use yakt_core::image::{Image, PartitionView};
 
 use super::cluster::{BROKERS, Cluster, ROUND_MS};
 use super::leadership::{Leadership, alter_partition_request};

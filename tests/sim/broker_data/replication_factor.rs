@@ -1,10 +1,10 @@
 //! Changes of the replication factor before, between and after the faults of the other schedules.
 
-use yakt::api::yakt_only::MovesAction;
-use yakt::image::{Image, PartitionView};
-use yakt::rules::moves::intent::MoveIntent;
-use yakt::rules::moves::throttles;
-use yakt::time_and_random::RandomSource;
+use yakt_core::api::yakt_only::MovesAction;
+use yakt_core::base::time_and_random::RandomSource;
+use yakt_core::image::{Image, PartitionView};
+use yakt_core::rules::stored_state::move_intent::MoveIntent;
+use yakt_core::rules::stored_state::move_throttles;
 
 use super::checks::Invariant;
 use super::cluster::{Cluster, Variant};
@@ -60,7 +60,7 @@ impl Cluster {
         self.operator.factor_request.has_ended =
             self.operator.factor_request.stored_at_ms.is_some()
                 && MoveIntent::of(&self.image).factors.is_empty()
-                && !throttles::has_rates(&self.image);
+                && !move_throttles::has_rates(&self.image);
     }
 
     /// A lower factor must not leave a partition to a broker that had failed before the operator requested it.

@@ -4,11 +4,11 @@
 use std::sync::mpsc::{Receiver, TryRecvError};
 
 use kafka_protocol::messages::{ElectLeadersRequest, UnregisterBrokerRequest};
-use yakt::api::erase;
-use yakt::controller::quorum_controller::RequestResult;
-use yakt::ids::BrokerId;
-use yakt::image::PartitionView;
-use yakt::rules::offline_partitions::election_plan::{ElectCursor, ElectRequest};
+use yakt::internals::controller::quorum_controller::RequestResult;
+use yakt_core::api::erase;
+use yakt_core::base::ids::BrokerId;
+use yakt_core::image::PartitionView;
+use yakt_core::rules::elections::offline_partitions::election_plan::{ElectCursor, ElectRequest};
 
 use super::cluster::{Cluster, ROUND_MS};
 use super::kafka_election::is_acceptable;

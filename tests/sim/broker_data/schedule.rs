@@ -1,6 +1,6 @@
 //! The faults, and sequences of them.
 
-use yakt::time_and_random::RandomSource;
+use yakt_core::base::time_and_random::RandomSource;
 
 use super::cluster::{BROKERS, HEARTBEAT_INTERVAL_MS, SESSION_TIMEOUT_MS};
 use super::file_changes::FileChange;

@@ -4,8 +4,8 @@ use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopicConfig,
 };
-use yakt::ids::BrokerId;
-use yakt::image::PartitionView;
+use yakt_core::base::ids::BrokerId;
+use yakt_core::image::PartitionView;
 
 use super::requests;
 

@@ -2,10 +2,10 @@
 //! offline, Kafka reads the setting at its next periodic check, at the next unfencing of any broker,
 //! or when a member of the ISR or ELR restarts, or the directory of a replica fails.
 
-use yakt::api::erase;
-use yakt::controller::quorum_controller::ControllerEvent;
-use yakt::ids::{BrokerId, ConfigKind, Offset};
-use yakt::image::PartitionView;
+use yakt::internals::controller::quorum_controller::ControllerEvent;
+use yakt_core::api::erase;
+use yakt_core::base::ids::{BrokerId, ConfigKind, Offset};
+use yakt_core::image::PartitionView;
 
 use super::cluster::Cluster;
 use super::kafka_election::KafkaRule;

@@ -6,8 +6,8 @@
 //! | it is down or starting, and was in sync in the last minute of Kafka's choice, which may have lost unflushed data | 5 minutes |
 //! | it has not answered, and Kafka's choice, which it may be itself, has changed its directory and has reported no record | no limit |
 
-use yakt::ids::BrokerId;
-use yakt::image::Partition;
+use yakt_core::base::ids::BrokerId;
+use yakt_core::image::Partition;
 
 use super::checks::{Invariant, partition_name};
 use super::cluster::{Cluster, ROUND_MS, SESSION_TIMEOUT_MS};

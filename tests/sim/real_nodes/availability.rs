@@ -31,7 +31,7 @@ use super::hidden_problems::KnownProblems;
 use super::hosts::Host;
 use super::network::LinkCondition;
 use super::world;
-use crate::ids::{Epoch, Offset};
+use yakt_core::base::ids::{Epoch, Offset};
 
 const SYNC_TIME_MAX: Duration = Duration::from_secs(1);
 const ROUND_TRIP_MAX: Duration = Duration::from_millis(400);

@@ -31,10 +31,10 @@ use crate::broker_data_sim::disk::Disk;
 use crate::broker_data_sim::leadership::Leadership;
 use crate::broker_data_sim::partition_log::PartitionLog;
 use crate::broker_data_sim::replication::PartitionKey;
-use crate::ids::{BrokerEpoch, BrokerId, Epoch, Offset};
-use crate::image::Image;
-use crate::locks::lock;
 use crate::security::ConnectionSecurity;
+use yakt_core::base::ids::{BrokerEpoch, BrokerId, Epoch, Offset};
+use yakt_core::base::locks::lock;
+use yakt_core::image::Image;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Half of `broker.session.timeout.ms`.

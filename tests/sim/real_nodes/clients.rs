@@ -24,10 +24,10 @@ use crate::client::kafka_client::KafkaClient;
 use crate::controller::cluster_health_monitor::{
     DESCRIBE_QUORUM_VERSION, HealthAnswer, health_question,
 };
-use crate::ids::Uuid;
-use crate::locks::lock;
-use crate::rules::health::HealthAssessment;
 use crate::security::ConnectionSecurity;
+use yakt_core::base::ids::Uuid;
+use yakt_core::base::locks::lock;
+use yakt_core::health::HealthAssessment;
 
 /// The names of all users and of short-lived topics begin with this. The timeline leaves out their lines.
 pub(super) const NAME_PREFIX: &str = "write-";

@@ -11,7 +11,7 @@ use super::hosts::{Host, PORT};
 use super::process::Process;
 use super::safety::Observations;
 use super::world;
-use crate::locks::lock;
+use yakt_core::base::locks::lock;
 
 pub(super) struct Clones {
     /// The configuration and the disk of each host.

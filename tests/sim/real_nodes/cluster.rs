@@ -21,14 +21,14 @@ use super::hosts::{Host, PORT};
 use super::process::Process;
 use super::safety::Observations;
 use super::world::{self, Outcome};
-use crate::embedded::load_settings_without_environment;
 use crate::feed::PublishedState;
 use crate::http::{self, HttpContext};
-use crate::ids::Uuid;
-use crate::locks::lock;
+use crate::load_settings_without_environment;
 use crate::node::{RunningNode, open_directory};
 use crate::quorum::Quorum;
-use crate::settings::Settings;
+use yakt_core::base::ids::Uuid;
+use yakt_core::base::locks::lock;
+use yakt_core::settings::Settings;
 
 pub(super) const CLUSTER_ID: &str = "Vk6P8j9jT_iZI0y0_b0KCA";
 /// A scenario waits no longer than this for something to happen.

@@ -1,4 +1,4 @@
-//! `src/environment.rs` in the library's tests. Each item is simulated if a task of a simulated process calls it, and real otherwise.
+//! `src/yakt/system/environment.rs` in the library's tests. Each item is simulated if a task of a simulated process calls it, and real otherwise.
 
 mod raft_runtime;
 mod sockets;
@@ -22,7 +22,7 @@ pub(crate) use self::sockets::*;
 use super::hosts::{Host, HostCondition};
 use super::process::Process;
 use super::world;
-use crate::environment::system;
+use crate::system::environment::system;
 
 /// The wall clock at the start of a simulation: 1 January 2027.
 const START_TIME: Duration = Duration::from_secs(1_798_761_600);

@@ -12,8 +12,8 @@ use super::faults::FaultKind;
 use super::hosts::Host;
 use super::network::LinkCondition;
 use super::world;
-use crate::ids::{Epoch, PartitionIndex, TopicId};
-use crate::rules::health::{HealthAssessment, HealthProblem};
+use yakt_core::base::ids::{Epoch, PartitionIndex, TopicId};
+use yakt_core::health::{HealthAssessment, HealthProblem};
 
 /// A leader misses a voter after 5 s, and a broker after 5.5 s.
 const NOTICE_TIME: Duration = Duration::from_secs(8);

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 
 use super::hosts::Host;
 use super::world;
-use crate::locks::lock;
+use yakt_core::base::locks::lock;
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<Process>>> = const { RefCell::new(None) };

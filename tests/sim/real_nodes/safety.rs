@@ -13,9 +13,9 @@ use super::cluster::{Cluster, NodeView, wait_for};
 use super::hosts::Host;
 use super::world;
 use crate::feed::PublishedState;
-use crate::ids::{BrokerId, Epoch, Offset, Uuid, Voter};
-use crate::image::Image;
-use crate::records::batch::Batch;
+use yakt_core::base::ids::{BrokerId, Epoch, Offset, Uuid, Voter};
+use yakt_core::image::Image;
+use yakt_core::records::batch::Batch;
 
 /// The header of a batch has its offset, its epoch and the checksum of its records in so many bytes.
 const BATCH_IDENTITY_BYTES: usize = 21;

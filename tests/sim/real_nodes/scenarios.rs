@@ -59,7 +59,7 @@ use super::hosts::Host;
 use super::safety::check_final_states;
 use super::world;
 use crate::format::InitialControllers;
-use crate::ids::{BrokerId, Epoch, Uuid};
+use yakt_core::base::ids::{BrokerId, Epoch, Uuid};
 
 /// A snapshot every few kilobytes, and little log behind it.
 const MANY_SNAPSHOTS: &str = "metadata.log.max.record.bytes.between.snapshots=4096";

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::schedule::Schedule;
 use super::world::{Outcome, Violation};
-use crate::environment::system::monotonic_time;
+use crate::system::environment::system::monotonic_time;
 
 /// The seeds of `scripts/test`.
 const DEFAULT_SEEDS: (u64, u64) = (0, 1);

@@ -20,7 +20,7 @@ use super::brokers::ROUND_TIME;
 use super::cluster::Cluster;
 use super::hosts::Host;
 use super::world;
-use crate::image::Image;
+use yakt_core::image::Image;
 
 /// After the last fault, all replicas are in sync within this time.
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(90);

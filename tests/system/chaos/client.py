@@ -16,7 +16,7 @@ PAUSE_SECONDS = (0.05, 0.3)
 BROKERS = (1, 2, 3)
 
 # What an error code says for sure; every other leaves open what became of the request, unless its text says that
-# nothing was done, as src/refusal.rs puts it.
+# nothing was done, as src/core/base/refusal.rs puts it.
 SURE = {0: "ok", 36: "exists", 3: "missing", 37: "invalid"}
 NOTHING_DONE = (
     "The active controller appears to be",

@@ -9,12 +9,12 @@ from typing import Any
 from cost import templates as t
 from cost.kafka_codec import Field, Message, message
 
-TABLE_OF_APIS = FilePath("src/api/supported_apis.rs")
+TABLE_OF_APIS = FilePath("src/core/api/supported_apis.rs")
 STRING_BYTES_MAX = 32_767
 FRAME_BYTES_MAX = 100 << 20
-# What the requests of clients may take of the memory budget (src/wire/memory_budget.rs), less a margin.
+# What the requests of clients may take of the memory budget (src/yakt/wire/memory_budget.rs), less a margin.
 BUDGET_BYTES = 380 << 20
-# What src/api/message_schemas.rs charges for an element of a list, and for its element in the response.
+# What src/core/api/message_schemas.rs charges for an element of a list, and for its element in the response.
 ELEMENT_BYTES = {"struct": 192, "string": 32, "uuid": 16, "int64": 8, "int32": 4, "int8": 1}
 RESPONSE_ELEMENT_BYTES = 192
 LISTS_WITHOUT_RESPONSE = ("broker_ids", "replicas", "new_isr", "new_isr_with_epochs")

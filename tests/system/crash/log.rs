@@ -9,8 +9,8 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
 use testkit::client::{Client, check_error_code};
 use testkit::cluster::quorum_state;
-use yakt::ids::{METADATA_TOPIC, METADATA_TOPIC_ID};
-use yakt::records::batch::{Batch, CutTail};
+use yakt_core::base::ids::{METADATA_TOPIC, METADATA_TOPIC_ID};
+use yakt_core::records::batch::{Batch, CutTail};
 
 /// Most bytes of one answer.
 const BYTES_MAX: i32 = 1 << 20;

@@ -25,8 +25,8 @@ use kafka_protocol::protocol::{Request, StrBytes};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use uuid::Uuid;
-use yakt::ids::ApiKey;
-use yakt::image::{Image, PartitionView, TopicView};
+use yakt_core::base::ids::ApiKey;
+use yakt_core::image::{Image, PartitionView, TopicView};
 
 use super::encoded_request::EncodedRequest;
 use super::tree::Node;

@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 use testkit::client::Client;
-use yakt::ids::ApiKey;
+use yakt_core::base::ids::ApiKey;
 
 use super::tree::Node;
 

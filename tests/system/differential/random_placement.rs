@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use kafka_protocol::messages::BrokerId;
-use yakt::image::Image;
+use yakt_core::image::Image;
 
 use super::tree::Node;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use kafka_protocol::messages::BrokerId;
 use testkit::cluster::{Environment, Subject};
-use yakt::ids::ApiKey;
-use yakt::records::Record;
+use yakt_core::base::ids::ApiKey;
+use yakt_core::records::Record;
 
 use super::draw::{self, Draw, Generator};
 use super::encoded_request::{EncodedRequest, Reply};

@@ -9,10 +9,10 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId, FetchRequest, TopicName};
 use testkit::client::{Client, check_error_code};
 use testkit::cluster::{Cluster, Environment, Subject, quorum_state};
-use yakt::ids::{METADATA_TOPIC, METADATA_TOPIC_ID};
-use yakt::image::Image;
-use yakt::records::Record;
-use yakt::records::batch::{Batch, CutTail};
+use yakt_core::base::ids::{METADATA_TOPIC, METADATA_TOPIC_ID};
+use yakt_core::image::Image;
+use yakt_core::records::Record;
+use yakt_core::records::batch::{Batch, CutTail};
 
 use super::encoded_request::{EncodedRequest, Reply};
 

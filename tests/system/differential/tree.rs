@@ -6,7 +6,7 @@
 use std::fmt;
 
 use anyhow::{Context, Result, bail, ensure};
-use yakt::records::Record;
+use yakt_core::records::Record;
 
 /// The `Debug` output for redacted bytes.
 const HIDDEN: &str = "(hidden)";

@@ -33,7 +33,7 @@ def alerts() -> set[str]:
 
 
 def problems() -> set[str]:
-    source = (REPOSITORY / "src" / "rules" / "health" / "problem_kinds.rs").read_text()
+    source = (REPOSITORY / "src/core/health/problem_kinds.rs").read_text()
     return set(re.findall(r'"(\w+)", (?:Critical|Warning),', source))
 
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 REPOSITORY = Path(__file__).parents[3]
 SOURCE = REPOSITORY / "src"
-SETTINGS = SOURCE / "settings"
+SETTINGS = SOURCE / "core/settings"
 
 KEY_ROW = re.compile(r'SupportedKey::(text|number|flag)_key\(\s*"([^"]+)"(.*?),?\s*"((?:[^"\\]|\\.)*)"\),\n', re.DOTALL)
 ASSIGNED_FIELD = re.compile(r"settings\.(\w+) = ")
@@ -114,30 +114,30 @@ def read_security_keys(run_help: str) -> list[SecurityKey]:
     used_keys = {*SECURITY_KEY.findall(code), *(f"sasl.oauthbearer.{suffix}" for suffix in OAUTH_KEY_SUFFIX.findall(oauth_code))}
     used_keys -= {*KEY_PREFIXES, *read_string_array(SETTINGS / "tls.rs", "JAVA_ONLY_KEYS")}
     used_keys -= {key.name for key in read_supported_keys(run_help)}
-    require_same_names("SECURITY_KEY or OAUTH_KEY_SUFFIX", used_keys | COMPOSED_KEYS, "src/settings/security_keys.rs", names)
+    require_same_names("SECURITY_KEY or OAUTH_KEY_SUFFIX", used_keys | COMPOSED_KEYS, "src/core/settings/security_keys.rs", names)
     return keys
 
 
 def check_metric_names(page: str) -> None:
     """The page must have exactly the metrics of YAKt's own that the source exports."""
-    folder = SOURCE / "http" / "metrics_page"
+    folder = SOURCE / "yakt/http/metrics_page"
     code = read_without_tests(folder.with_suffix(".rs"), *folder.rglob("*.rs"))
     page_names = re.findall(r"^\| `(yakt_\w+)` \|", page, re.MULTILINE)
     require_same_names("METRIC_NAME", METRIC_NAME.findall(code), "/metrics with CONDITIONAL_METRICS", page_names)
 
 
 def read_actions() -> list[str]:
-    return read_string_array(SOURCE / "describe.rs", "ACTIONS")
+    return read_string_array(SOURCE / "core/describe.rs", "ACTIONS")
 
 
 def read_kafka_apis() -> list[str]:
     """The names of the supported APIs, in the order of their keys."""
-    return re.findall(r"Request>\(ApiKey::(\w+), \d", (REPOSITORY / "src/api/supported_apis.rs").read_text())
+    return re.findall(r"Request>\(ApiKey::(\w+), \d", (REPOSITORY / "src/core/api/supported_apis.rs").read_text())
 
 
 def read_broker_only_apis() -> set[str]:
     """The names of the APIs that a controller answers only with an error."""
-    files = [it for it in (REPOSITORY / "src/api/broker_only").glob("*.rs") if it.name != "tests.rs"]
+    files = [it for it in (REPOSITORY / "src/core/api/broker_only").glob("*.rs") if it.name != "tests.rs"]
     names = {name for file in files for name in re.findall(r"\b(\w+)Request\b", file.read_text())}
-    require_all(["Produce", "JoinGroup", "EndTxn"], names, "src/api/broker_only lacks APIs")
+    require_all(["Produce", "JoinGroup", "EndTxn"], names, "src/core/api/broker_only lacks APIs")
     return names

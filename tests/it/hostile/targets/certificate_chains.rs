@@ -1,6 +1,6 @@
 //! The fuzz target for the validation of certificate chains.
 
-use yakt::tls::fuzzing::is_trusted;
+use yakt::internals::security::tls::fuzzing::is_trusted;
 
 macro_rules! certificate {
     ($name:literal) => {

@@ -4,16 +4,16 @@
 use std::sync::{Arc, LazyLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
-use yakt::ids::header::RequestFrameHeader;
-use yakt::sasl::{
+use yakt::internals::security::sasl::{
     ClockReading, ExpectedFrame, ImageCredentials, Mechanism, OwnToken, PreAuthHandler, SaslClient,
     SaslClientStep, SaslServer, SaslServerStep, SaslSharedState, SigningKeys, error_in_response,
 };
-use yakt::settings::jaas::JaasEntry;
-use yakt::settings::per_listener_keys::PerListenerKeys;
-use yakt::settings::sasl::SaslKeys;
-use yakt::time_and_random::Ticks;
-use yakt::wire::frame::FrameBuffer;
+use yakt::internals::wire::frame::FrameBuffer;
+use yakt_core::base::ids::header::RequestFrameHeader;
+use yakt_core::base::time_and_random::Ticks;
+use yakt_core::settings::jaas::JaasEntry;
+use yakt_core::settings::per_listener_keys::PerListenerKeys;
+use yakt_core::settings::sasl::SaslKeys;
 
 use super::IMAGE;
 

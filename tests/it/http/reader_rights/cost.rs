@@ -4,7 +4,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::Request;
 use futures::future::join_all;
 use tower::ServiceExt;
-use yakt::security::TokenValidator;
+use yakt::internals::security::TokenValidator;
 
 use super::*;
 
@@ -25,7 +25,7 @@ async fn measure_polls(operation: AclOperation, topic: Option<&str>) -> f64 {
         allow_operation(&node, user, operation, topic).await;
         allow_operation(&node, user, Read, Some(user)).await;
     }
-    let router = yakt::http::router(node.context.clone(), TokenValidator::default());
+    let router = yakt::internals::http::router(node.context.clone(), TokenValidator::default());
     let poll = |user: &String, query: &str| {
         let request = Request::get(format!("/v1/deltas?{query}"))
             .header("authorization", basic_auth(user, user));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::messages::{BrokerId, MetadataRequest};
 use serde_json::{Value, json};
-use yakt::ids::base64;
+use yakt_core::base::ids::base64;
 
 use super::{RandomQuorum, send};
 

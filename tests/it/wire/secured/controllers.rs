@@ -5,10 +5,10 @@ use std::path::Path;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
-use yakt::ids::{BrokerId, Endpoint, Uuid, Voter};
-use yakt::security::ConnectionSecurity;
-use yakt::settings::{Settings, listener_security, parse_properties};
-use yakt::sockets::ConnectionStream;
+use yakt::internals::security::ConnectionSecurity;
+use yakt::internals::system::sockets::ConnectionStream;
+use yakt_core::base::ids::{BrokerId, Endpoint, Uuid, Voter};
+use yakt_core::settings::{Settings, listener_security, parse_properties};
 
 use super::super::server::{PEER_KEY, Server, TIMEOUT, state_with_leader};
 use super::send_and_receive_frame;
@@ -141,7 +141,7 @@ async fn bootstrap_servers_are_trusted_only_without_voters() {
     let node = authority.start_node("own", &bootstrap_config).await;
     let mut stream = authority.connect("server", &node).await;
     assert!(!send_and_receive_frame(&mut stream, PEER_KEY, 0, b"x").await.is_empty());
-    let forward_api_key = yakt::controller::forwarded_request_codec::CALL_KEY;
+    let forward_api_key = yakt::internals::controller::forwarded_request_codec::CALL_KEY;
     let mut other_connection = authority.connect("server", &node).await;
     assert!(
         send_and_receive_frame(&mut other_connection, forward_api_key, 0, b"x").await.is_empty(),

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::broker_data_sim::partition_log::{LogRecord, common_prefix_length};
 use crate::broker_data_sim::replication::{PartitionKey, partition_key};
-use crate::ids::{BrokerId, Epoch};
-use crate::image::PartitionView;
+use yakt_core::base::ids::{BrokerId, Epoch};
+use yakt_core::image::PartitionView;
 
 #[derive(Default)]
 pub(super) struct AcknowledgedRecords {

@@ -27,8 +27,8 @@ use super::{Broker, BrokerState};
 use crate::broker_data_sim::partition_log::PartitionLog;
 use crate::broker_data_sim::replication::PartitionKey;
 use crate::client::broker_requests::LATEST_TIMESTAMP;
-use crate::ids::Epoch;
 use crate::real_nodes_sim::environment::{TcpStream, bind_socket, spawn};
+use yakt_core::base::ids::Epoch;
 
 const RECORD_BYTES: i64 = 1_000;
 

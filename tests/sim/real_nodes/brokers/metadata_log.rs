@@ -16,13 +16,13 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{Broker, RETRY_PAUSE};
 use crate::client::kafka_client::KafkaClient;
-use crate::ids::{Epoch, METADATA_TOPIC, METADATA_TOPIC_ID, Offset, Voter};
-use crate::image::SnapshotLoader;
-use crate::locks::lock;
 use crate::real_nodes_sim::clients::connect;
 use crate::real_nodes_sim::cluster::CLUSTER_ID;
 use crate::real_nodes_sim::hosts::Host;
-use crate::records::batch::{Batch, CutTail};
+use yakt_core::base::ids::{Epoch, METADATA_TOPIC, METADATA_TOPIC_ID, Offset, Voter};
+use yakt_core::base::locks::lock;
+use yakt_core::image::SnapshotLoader;
+use yakt_core::records::batch::{Batch, CutTail};
 
 /// `controller.quorum.request.timeout.ms`.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(2);

@@ -18,13 +18,13 @@ use super::{Broker, BrokerState, REQUEST_TIMEOUT, now_ms};
 use crate::broker_data_sim::leadership::{Leadership, alter_partition_request};
 use crate::broker_data_sim::partition_log::PartitionLog;
 use crate::broker_data_sim::replication::partition_key;
-use crate::ids::{BrokerEpoch, BrokerId, ConfigResource};
-use crate::image::PartitionView;
-use crate::locks::lock;
 use crate::real_nodes_sim::clients::{LARGE_PACKET_BYTES, connect};
 use crate::real_nodes_sim::environment::spawn;
 use crate::real_nodes_sim::hosts::Host;
 use crate::real_nodes_sim::world;
+use yakt_core::base::ids::{BrokerEpoch, BrokerId, ConfigResource};
+use yakt_core::base::locks::lock;
+use yakt_core::image::PartitionView;
 
 pub(crate) const ROUND_TIME: Duration = Duration::from_secs(1);
 /// `replica.high.watermark.checkpoint.interval.ms`.

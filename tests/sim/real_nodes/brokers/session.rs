@@ -9,12 +9,12 @@ use tokio::time::{sleep, timeout};
 
 use super::{Broker, REQUEST_TIMEOUT, RETRY_PAUSE};
 use crate::broker_data_sim::requests::broker_registration;
-use crate::ids::Uuid;
 use crate::real_nodes_sim::clients::connect;
 use crate::real_nodes_sim::cluster::CLUSTER_ID;
 use crate::real_nodes_sim::hosts::{Host, PORT};
 use crate::real_nodes_sim::process::Process;
 use crate::real_nodes_sim::world;
+use yakt_core::base::ids::Uuid;
 
 /// `broker.heartbeat.interval.ms`.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);

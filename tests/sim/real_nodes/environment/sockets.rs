@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::environment::system;
 use crate::real_nodes_sim::process::Process;
 use crate::real_nodes_sim::tcp::{self, SocketId};
 use crate::real_nodes_sim::world;
+use crate::system::environment::system;
 
 pub(crate) enum TcpSocket {
     Real(system::TcpSocket),

@@ -12,16 +12,16 @@ use crate::admin::recovery::{RecoveryPlan, finish_recovery};
 use crate::admin::voters::request_to_add;
 use crate::cli::voters::VoterCommand;
 use crate::client::kafka_client::BootstrapControllers;
-use crate::clock::SystemClock;
-use crate::entropy::random_source;
 use crate::format::{self, FormatOptions, InitialControllers};
-use crate::ids::BrokerId;
 use crate::real_nodes_sim::clones::Clones;
 use crate::real_nodes_sim::cluster::CLUSTER_ID;
 use crate::real_nodes_sim::hosts::{Host, PORT};
 use crate::real_nodes_sim::process::Process;
 use crate::real_nodes_sim::world;
-use crate::time_and_random::Clock;
+use crate::system::clock::SystemClock;
+use crate::system::entropy::random_source;
+use yakt_core::base::ids::BrokerId;
+use yakt_core::base::time_and_random::Clock;
 
 /// The operator waits no longer than this for a node.
 const PATIENCE: Duration = Duration::from_secs(40);

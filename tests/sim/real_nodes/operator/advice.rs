@@ -15,8 +15,8 @@ use crate::client::kafka_client::BootstrapControllers;
 use crate::real_nodes_sim::availability::PROBLEMS_OF_THE_PAST;
 use crate::real_nodes_sim::hosts::{Host, PORT};
 use crate::real_nodes_sim::world;
-use crate::rules::health::{AdvisedRemedy, RemedyAction};
 use crate::security::ConnectionSecurity;
+use yakt_core::health::{AdvisedRemedy, RemedyAction};
 
 const STEPS_MAX: usize = 20;
 /// The operator asks for the status so long after each step.

@@ -21,10 +21,10 @@ use super::observed_state::{Directory, ObservedState};
 use super::plan::{Procedure, Slip, Step};
 use super::procedures::{Actions, on, rejoin};
 use super::{Operator, sleep_ms};
-use crate::ids::Uuid;
 use crate::real_nodes_sim::availability::PROBLEMS_OF_THE_PAST;
 use crate::real_nodes_sim::hosts::Host;
 use crate::real_nodes_sim::world;
+use yakt_core::base::ids::Uuid;
 
 /// Nodes find another log within this time, and report it to their leader.
 const DETECTION_MS: u64 = 12_000;

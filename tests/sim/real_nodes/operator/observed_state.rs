@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::plan::Style;
 use super::{Operator, sleep_ms};
-use crate::ids::{Epoch, Uuid};
 use crate::real_nodes_sim::hosts::Host;
 use crate::real_nodes_sim::world;
+use yakt_core::base::ids::{Epoch, Uuid};
 
 const LOOK_INTERVAL_MS: u64 = 100;
 /// A leader may not know yet that a node has stopped within this time.

@@ -9,10 +9,10 @@ use super::actions::Action::*;
 use super::plan::pick;
 use super::procedures::on;
 use super::{Operator, sleep_ms};
-use crate::ids::BrokerId;
 use crate::real_nodes_sim::faults::{FaultId, FaultKind, Role, Scope};
 use crate::real_nodes_sim::hosts::Host;
 use crate::real_nodes_sim::world;
+use yakt_core::base::ids::BrokerId;
 
 /// Voters are counted from the leader, and brokers from the first one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,8 +4,8 @@ use super::Operator;
 use super::actions::Action::{self, *};
 use super::plan::{Incident, Procedure, Slip, Step, Style};
 use crate::format::InitialControllers;
-use crate::ids::{Uuid, base64};
 use crate::real_nodes_sim::hosts::{Host, PORT};
+use yakt_core::base::ids::{Uuid, base64};
 
 /// A quorum grows no further, so that hosts are left.
 const VOTERS_MAX: usize = 5;

@@ -9,13 +9,13 @@ use super::observed_state::{Directory, SeenMembership};
 use super::outages::LastingFault;
 use super::procedures::{Actions, on, rejoin};
 use crate::format::InitialControllers;
-use crate::ids::Uuid;
 use crate::real_nodes_sim::faults::FaultKind;
 use crate::real_nodes_sim::hosts::Host;
 use crate::real_nodes_sim::world;
-use crate::rules::health::AdvisedRemedy;
-use crate::rules::health::RemedyAction::*;
-use crate::rules::maintenance::demotions::Demotions;
+use yakt_core::base::ids::Uuid;
+use yakt_core::health::AdvisedRemedy;
+use yakt_core::health::RemedyAction::*;
+use yakt_core::rules::maintenance::demotions::Demotions;
 
 impl Operator<'_> {
     /// Returns whether its condition holds, and it has changed something. `node_id` has given the advice.

@@ -5,7 +5,7 @@ use super::plan::{Plan, Procedure, Slip, Step, Style};
 use crate::real_nodes_sim::cluster::Setup;
 use crate::real_nodes_sim::faults::FaultKind::*;
 use crate::real_nodes_sim::search::SearchedSchedule;
-use crate::rules::health::RemedyAction::{self, *};
+use yakt_core::health::RemedyAction::{self, *};
 
 enum RemedyTest {
     /// It repairs something in one of the plans below.

@@ -3,7 +3,7 @@
 use tokio::time::timeout;
 
 use super::*;
-use crate::environment::bind_socket;
+use crate::system::environment::bind_socket;
 
 #[test]
 #[ignore = "it is a long simulation"]

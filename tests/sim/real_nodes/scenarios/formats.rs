@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::proxy::{FORMATS, HELLO};
 use super::waiting::wait_for_line;
 use super::*;
-use crate::settings::Settings;
+use yakt_core::settings::Settings;
 
 const OLD: fn(&mut Settings) = |settings| settings.log_format = 3;
 const NEW: fn(&mut Settings) = |settings| settings.log_format = 4;

@@ -1,10 +1,10 @@
 //! A quorum that was migrated to Kafka controllers stays migrated, whatever happens to its nodes afterwards.
 
 use super::*;
-use crate::ids::{Endpoint, Voter};
 use crate::real_nodes_sim::hosts::PORT;
-use crate::records::batch::Batch;
-use crate::records::control::ControlRecord;
+use yakt_core::base::ids::{Endpoint, Voter};
+use yakt_core::records::batch::Batch;
+use yakt_core::records::control::ControlRecord;
 
 fn voters_record(host: Host) -> ControlRecord {
     let endpoints = vec![Endpoint { name: "CONTROLLER".into(), host: host.name(), port: PORT }];

@@ -8,9 +8,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, copy, split};
 use tokio::sync::Notify;
 
 use super::*;
-use crate::environment::{TcpStream, bind_socket, spawn};
-use crate::locks::lock;
 use crate::real_nodes_sim::process::Process;
+use crate::system::environment::{TcpStream, bind_socket, spawn};
+use yakt_core::base::locks::lock;
 
 // API keys of the requests between controllers.
 pub(super) const APPEND: i16 = 20_000;

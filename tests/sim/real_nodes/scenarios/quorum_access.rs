@@ -1,9 +1,9 @@
-//! The simulation for the tests in `src/quorum` that need private parts of several nodes.
+//! The simulation for the tests in `src/yakt/quorum` that need private parts of several nodes.
 
 use super::*;
 use crate::controller::{Proposal, RaftClient};
 use crate::quorum::Quorum;
-use crate::records::batch::Batch;
+use yakt_core::records::batch::Batch;
 
 /// Nodes by their ids.
 pub(crate) struct SimulatedNodes<'a>(&'a Cluster);

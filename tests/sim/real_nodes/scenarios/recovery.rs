@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use super::*;
 use crate::admin::recovery::RecoveryPlan;
-use crate::environment::bind_socket;
+use crate::system::environment::bind_socket;
 
 /// The file of the recovered node no longer names the lost voter.
 #[test]

@@ -4,8 +4,8 @@ use axum::http::{Method, StatusCode};
 
 use super::*;
 use crate::admin::recovery::RecoveryPlan;
-use crate::ids::base64;
 use crate::real_nodes_sim::hosts::PORT;
+use yakt_core::base::ids::base64;
 
 fn own_directory_id(host: Host) -> Uuid {
     Uuid::from_u128(1_000 + host.0 as u128)

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::steps::files_below;
 use super::*;
 use crate::controller::forwarded_request_codec::CALL_KEY;
-use crate::ids::Offset;
+use yakt_core::base::ids::Offset;
 
 fn setup() -> Setup {
     Setup::voters(3).with(MANY_SNAPSHOTS).with(NO_IDLE_RECORDS)

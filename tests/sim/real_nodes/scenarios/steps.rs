@@ -8,18 +8,18 @@ use kafka_protocol::messages::add_raft_voter_request::Listener;
 use kafka_protocol::messages::{AddRaftVoterRequest, ApiVersionsRequest};
 
 use super::*;
-use crate::clock::SystemClock;
-use crate::embedded::load_settings_without_environment;
-use crate::entropy::random_source;
 use crate::feed::snapshot_file::SnapshotId;
 use crate::format::meta_properties::MetaProperties;
 use crate::format::{self, FormatOptions};
+use crate::load_settings_without_environment;
 use crate::quorum::Quorum;
 use crate::real_nodes_sim::cluster::{CLUSTER_ID, Node};
 use crate::real_nodes_sim::hosts::PORT;
 use crate::real_nodes_sim::process::Process;
-use crate::settings::Settings;
-use crate::time_and_random::Clock;
+use crate::system::clock::SystemClock;
+use crate::system::entropy::random_source;
+use yakt_core::base::time_and_random::Clock;
+use yakt_core::settings::Settings;
 
 /// Does something with the clock, the network and the random numbers of a host.
 pub(super) fn on_host<T>(host: Host, work: impl FnOnce() -> T) -> T {

@@ -3,10 +3,10 @@
 
 use super::waiting::wait_for_line;
 use super::*;
-use crate::entropy::random_source;
 use crate::format::{FormatOptions, format};
 use crate::real_nodes_sim::cluster::CLUSTER_ID;
-use crate::rules::health::ProblemKind;
+use crate::system::entropy::random_source;
+use yakt_core::health::ProblemKind;
 
 const WIPED: [Host; 2] = [Host(1), Host(2)];
 const KEPT: Host = Host(3);

@@ -4,7 +4,7 @@ use std::panic::Location;
 
 use super::*;
 use crate::feed::PublishedState;
-use crate::ids::Voter;
+use yakt_core::base::ids::Voter;
 
 pub(super) async fn sleep_ms(ms: u64) {
     tokio::time::sleep(Duration::from_millis(ms)).await;

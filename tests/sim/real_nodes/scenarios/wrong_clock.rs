@@ -1,8 +1,8 @@
 //! A voter whose system clock is wrong.
 
 use super::*;
-use crate::clock::SystemClock;
-use crate::time_and_random::Clock;
+use crate::system::clock::SystemClock;
+use yakt_core::base::time_and_random::Clock;
 
 const YEAR_MS: i64 = 365 * 86_400_000;
 

@@ -15,15 +15,15 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use crate::ids::{BrokerId, Millis, Stamp};
-use crate::image::{Image, PartitionView};
 use crate::real_nodes_sim::cluster::Cluster;
 use crate::real_nodes_sim::world;
-use crate::records::Record;
-use crate::records::batch::Batch;
-use crate::rules::broker_changes::RECORDS_PER_SLICE_MAX;
-use crate::rules::moves::throttles::{self, ThrottleLists};
-use crate::settings::Settings;
+use yakt_core::base::ids::{BrokerId, Millis, Stamp};
+use yakt_core::image::{Image, PartitionView};
+use yakt_core::records::Record;
+use yakt_core::records::batch::Batch;
+use yakt_core::rules::brokers::broker_changes::RECORDS_PER_SLICE_MAX;
+use yakt_core::rules::stored_state::move_throttles::{self, ThrottleLists};
+use yakt_core::settings::Settings;
 
 const ROUND_TIME: Duration = Duration::from_millis(500);
 const ROUNDS_PER_COMPARISON: usize = 20;
@@ -144,7 +144,7 @@ fn check_broker_epochs(before: &Image, after: &Image) -> CheckResult {
 /// All reassignments are the controller's own.
 fn check_moves(image: &Image) -> CheckResult {
     image.reassigning().try_for_each(|partition| {
-        let is_throttled = throttles::has_rates(image)
+        let is_throttled = move_throttles::has_rates(image)
             && ThrottleLists::new(image).has_mark(partition) == Some(true);
         require(is_throttled, "moves", || format!("{partition:?} has no throttle"))?;
         let count = |id| image.reassigning().filter(|it| it.adding().contains(id)).count();

@@ -7,14 +7,14 @@ use std::time::Duration;
 use axum::http::Method;
 use tokio::time::sleep;
 
-use crate::ids::BrokerId;
-use crate::image::Image;
 use crate::real_nodes_sim::cluster::Cluster;
 use crate::real_nodes_sim::faults::{FaultKind, Role, Scope};
 use crate::real_nodes_sim::hosts::Host;
 use crate::real_nodes_sim::world;
-use crate::rules::moves::intent::MoveIntent;
-use crate::rules::moves::throttles;
+use yakt_core::base::ids::BrokerId;
+use yakt_core::image::Image;
+use yakt_core::rules::stored_state::move_intent::MoveIntent;
+use yakt_core::rules::stored_state::move_throttles;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -35,7 +35,7 @@ impl Cluster {
         let is_over = |image: &Image| {
             image.broker(id).is_none()
                 && MoveIntent::of(image).is_idle()
-                && !throttles::has_rates(image)
+                && !move_throttles::has_rates(image)
         };
         let image = self.wait_for_image(is_over).await;
         let mut keys = image.configs().flat_map(|(_, config)| config.iter()).map(|(key, _)| key);

@@ -22,10 +22,10 @@ use super::sleep_up_to;
 use crate::broker_data_sim::requests::{
     TOPIC, create_topic_request, delete_topic_request, set_config_request, str_bytes,
 };
-use crate::ids::ConfigResource;
-use crate::image::Image;
 use crate::real_nodes_sim::clients::NAME_PREFIX;
 use crate::real_nodes_sim::cluster::Cluster;
+use yakt_core::base::ids::ConfigResource;
+use yakt_core::image::Image;
 
 /// These topics stay for the whole run. Each has a name, a replication factor and `min.insync.replicas`.
 const LASTING_TOPICS: [(&str, usize, usize); 3] = [("one", 1, 1), ("two", 2, 1), ("three", 3, 2)];

@@ -6,8 +6,8 @@ use kafka_protocol::messages::{
     BrokerId, ControllerRegistrationRequest, DescribeClusterRequest, DescribeQuorumRequest,
     TopicName, controller_registration_request as registered, describe_quorum_request as described,
 };
-use yakt::features::{FEATURES, METADATA_VERSION, gate};
-use yakt::ids::METADATA_TOPIC;
+use yakt_core::base::features::{FEATURES, METADATA_VERSION, gate};
+use yakt_core::base::ids::METADATA_TOPIC;
 
 use super::{Generator, str_bytes};
 use crate::encoded_request::EncodedRequest;

@@ -8,7 +8,7 @@ use kafka_protocol::messages::{
     EnvelopeRequest, SaslAuthenticateRequest, SaslHandshakeRequest,
 };
 use kafka_protocol::protocol::Message;
-use yakt::ids::ApiKey;
+use yakt_core::base::ids::ApiKey;
 
 use super::{Generator, str_bytes};
 use crate::encoded_request::{EncodedRequest, encode_inner_request, principal_bytes};

@@ -7,7 +7,7 @@ use kafka_protocol::messages::fetch_snapshot_request::{
 };
 use kafka_protocol::messages::{BrokerId, FetchRequest, FetchSnapshotRequest, TopicName};
 use uuid::Uuid;
-use yakt::ids::{METADATA_TOPIC, METADATA_TOPIC_ID};
+use yakt_core::base::ids::{METADATA_TOPIC, METADATA_TOPIC_ID};
 
 use super::{Generator, str_bytes};
 use crate::encoded_request::EncodedRequest;

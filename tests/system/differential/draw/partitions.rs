@@ -15,7 +15,7 @@ use kafka_protocol::messages::{
     assign_replicas_to_dirs_request as dirs,
 };
 use uuid::Uuid;
-use yakt::ids::NO_BROKER;
+use yakt_core::base::ids::NO_BROKER;
 
 use super::{Generator, to_topic_name};
 use crate::encoded_request::EncodedRequest;

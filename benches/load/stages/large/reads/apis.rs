@@ -1,4 +1,4 @@
-//! Lists the Kafka reads: a request for every API that `yakt::api::TABLE` marks as a read.
+//! Lists the Kafka reads: a request for every API that `yakt_core::api::TABLE` marks as a read.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Request, StrBytes};
 use testkit::client::{Client, Versions};
-use yakt::api::{ApiHandler, TABLE, find};
+use yakt_core::api::{ApiHandler, TABLE, find};
 
 use super::{NamedRead, Read};
 use crate::kafka_reader::encode_frame;

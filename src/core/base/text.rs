@@ -1,0 +1,6 @@
+//! Text that users type and read.
+
+pub mod normalization;
+pub mod escaping;
+pub mod phrases;
+pub mod input_grammar;

@@ -1,0 +1,157 @@
+//! Arguments that select a cluster, and the login for it.
+
+use std::path::{Path, PathBuf};
+use std::sync::{LazyLock, Mutex};
+use std::thread;
+
+use anyhow::{bail, ensure};
+use clap::Args;
+
+use super::list_entries::{LIST_HINT, is_like_entry};
+use super::{block_on, load_settings};
+use crate::client::cluster_address::ClusterAddress;
+use crate::client::http_client::HttpClient;
+use crate::client::kafka_client::BootstrapControllers;
+use yakt_core::base::locks::lock;
+use yakt_core::base::text::input_grammar::parse_addresses;
+use yakt_core::settings::Settings;
+
+/// The default of `--command-config`.
+const COMMAND_CONFIG_VARIABLE: &str = "YAKT_COMMAND_CONFIG";
+
+/// The options that Kafka's tools have too.
+#[derive(Clone, Debug, Args)]
+pub(super) struct ConnectionArgs {
+    /// Addresses of controllers, as for Kafka's tools.
+    #[arg(long, value_name = "HOST:PORT,...", value_parser = check_addresses)]
+    pub(super) bootstrap_controller: Option<String>,
+    /// Client properties file with security settings, as for Kafka's tools; by default the file that YAKT_COMMAND_CONFIG
+    /// names, or else the node's properties file.
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+}
+
+impl ConnectionArgs {
+    /// The file of `--command-config`, or of its variable. An empty variable counts as not set.
+    pub(super) fn command_config(&self) -> Option<&Path> {
+        static FROM_VARIABLE: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
+            let value = std::env::var_os(COMMAND_CONFIG_VARIABLE);
+            value.filter(|value| !value.is_empty()).map(PathBuf::from)
+        });
+        self.command_config.as_deref().or(FROM_VARIABLE.as_deref())
+    }
+
+    /// The controllers at the given addresses, or else those that this node knows. By default it has the login.
+    pub(super) fn controllers_of_node(
+        &self,
+        settings: &Settings,
+    ) -> anyhow::Result<BootstrapControllers> {
+        let addresses = self.bootstrap_controller.as_deref().map(parse_addresses).transpose();
+        let servers = addresses
+            .map_err(anyhow::Error::msg)?
+            .map(|addresses| addresses.into_iter().map(|it| (it.host, it.port)).collect());
+        BootstrapControllers::find(servers, None, self.command_config(), settings)
+    }
+}
+
+fn check_addresses(text: &str) -> Result<String, String> {
+    if ClusterAddress::is_path(text) {
+        return Err("it must be HOST:PORT, or several separated by commas".to_owned());
+    }
+    parse_addresses(text).map(|_| text.to_owned())
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ClusterArgs {
+    /// Addresses of controllers or of their HTTP listeners, or the properties file of a controller or a broker; by
+    /// default the node that the environment variables configure, or a node with default settings on this machine.
+    #[arg(value_name = "HOST:PORT,...|FILE", conflicts_with = "bootstrap_controller")]
+    at: Option<String>,
+    /// The properties file.
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["at", "bootstrap_controller"])]
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+    /// What `http_client` has found instead of an HTTP listener, so that the addresses are probed only once.
+    #[arg(skip)]
+    identified: Mutex<Option<BootstrapControllers>>,
+}
+
+impl ClusterArgs {
+    /// A client for the given address, if it is that of an HTTP listener.
+    pub(super) fn http_client(&self) -> anyhow::Result<Option<HttpClient>> {
+        let Some(addresses) = self.addresses() else { return Ok(None) };
+        Ok(
+            match block_on_new_thread(|| {
+                ClusterAddress::detect_protocol(addresses, self.command_config())
+            })? {
+                ClusterAddress::Http(client) => Some(client),
+                ClusterAddress::Controllers(controllers) => {
+                    *lock(&self.identified) = Some(controllers);
+                    None
+                }
+            },
+        )
+    }
+
+    /// The controller listeners, from the given addresses or files.
+    pub(super) fn bootstrap_controllers(&self) -> anyhow::Result<BootstrapControllers> {
+        if let Some(controllers) = lock(&self.identified).take() {
+            return Ok(controllers);
+        }
+        let command_config = self.command_config();
+        if let Some(addresses) = self.addresses() {
+            return block_on_new_thread(|| async {
+                ClusterAddress::detect_protocol(addresses, command_config)
+                    .await?
+                    .into_controllers(command_config)
+                    .await
+            });
+        }
+        if let Some(argument) = &self.at
+            && is_like_entry(argument)
+            && !Path::new(argument).exists()
+        {
+            bail!("cannot read {argument}: it is neither a file nor HOST:PORT. {LIST_HINT}");
+        }
+        let file = self.file();
+        let local_settings =
+            if file.is_some() { Settings::default() } else { load_settings(None, &[])? };
+        BootstrapControllers::find(None, file.as_deref(), command_config, &local_settings)
+    }
+
+    /// The file of `--command-config`.
+    pub(super) fn command_config(&self) -> Option<&Path> {
+        self.connection.command_config()
+    }
+
+    /// Takes the addresses or the file from an argument that clap has given to an optional one before it.
+    pub(super) fn set_location(&mut self, location: String) -> anyhow::Result<()> {
+        ensure!(
+            self.addresses().is_none() && self.file().is_none(),
+            "unexpected argument {location}"
+        );
+        self.at = Some(location);
+        Ok(())
+    }
+
+    /// The properties file, if one is named.
+    pub(super) fn file(&self) -> Option<PathBuf> {
+        let argument = self.at.as_ref().filter(|_| self.addresses().is_none());
+        self.config.clone().or_else(|| argument.map(PathBuf::from))
+    }
+
+    /// The addresses, if any are named.
+    pub(super) fn addresses(&self) -> Option<&str> {
+        let argument = self.at.as_deref().filter(|location| !ClusterAddress::is_path(location));
+        argument.or(self.connection.bootstrap_controller.as_deref())
+    }
+}
+
+/// Runs requests on a thread of their own, because the caller may be in a runtime.
+fn block_on_new_thread<T: Send, F: Future<Output = anyhow::Result<T>>>(
+    requests: impl FnOnce() -> F + Send,
+) -> anyhow::Result<T> {
+    let result = thread::scope(|scope| scope.spawn(|| block_on(requests())?).join());
+    result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}

@@ -1,0 +1,216 @@
+//! `yakt diff`: shows the differences between two states.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use serde_json::Value;
+
+use super::cluster_args::ConnectionArgs;
+use super::history_source::{HistorySource, TimeOption, print_warning};
+use super::nonblocking_stderr::StderrLog;
+use super::stdout_lines::{Lines, StdoutClosed, error_text};
+use super::{block_on_multi_thread, load_settings};
+use crate::admin::inspect::MetadataSource;
+use crate::client::http_client;
+use crate::client::http_client::HttpClient;
+use crate::http::OffsetOrTime;
+use yakt_core::base::text::escaping::quote_shell_argument;
+use yakt_core::base::time_and_random::utc;
+use yakt_core::describe::diff_states;
+use yakt_core::image::Image;
+
+/// The status with which `diff` ends if it cannot compare.
+pub(super) const EXIT_ERROR: u8 = 2;
+
+#[derive(Debug, Args)]
+pub(super) struct DiffArgs {
+    /// The older state: a .checkpoint or .log file of Kafka's, a controller's directory, a node's properties file, or
+    /// addresses of running controllers. With --since: the cluster whose history is read; by default this machine's node.
+    #[arg(value_name = "FROM", required_unless_present = "since")]
+    from: Option<String>,
+    /// The newer state; by default that of the node that the environment variables configure, or of a node with
+    /// default settings on this machine.
+    #[arg(value_name = "TO", conflicts_with_all = ["since", "bootstrap_controller"])]
+    to: Option<String>,
+    /// Compare the state at a time like 10m, yesterday or '2026-11-24 08:10' (UTC unless it has a zone), or at an offset,
+    /// with the present one.
+    #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse)]
+    since: Option<TimeOption>,
+    /// With --since: the time or offset of the newer state.
+    #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse, requires = "since")]
+    until: Option<TimeOption>,
+    /// Include frequent changes made by brokers, for example of the ISR.
+    #[arg(long)]
+    routine: bool,
+    /// Print JSON, one object per line.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+}
+
+/// Prints the differences. The exit status is that of `diff`: 0 if there are none, 1 if there are some, 2
+/// after an error.
+pub(super) fn run_diff(args: &DiffArgs, log: &StderrLog) -> anyhow::Result<ExitCode> {
+    match compare_states(args) {
+        Err(error) if !error.is::<StdoutClosed>() => {
+            log.write_fatal_error(&error_text(&error));
+            Ok(ExitCode::from(EXIT_ERROR))
+        }
+        Ok(true) => Ok(ExitCode::SUCCESS),
+        Ok(false) | Err(_) => Ok(ExitCode::FAILURE),
+    }
+}
+
+/// Returns whether the states are the same.
+fn compare_states(args: &DiffArgs) -> anyhow::Result<bool> {
+    let mut lines = Lines::new();
+    let mut is_same = true;
+    let mut print = |change: &Value| {
+        is_same = false;
+        if args.json {
+            lines.write_line(change)
+        } else {
+            lines.write_line(change["text"].as_str().unwrap_or_default())
+        }
+    };
+    args.since.iter().chain(&args.until).for_each(TimeOption::warn_about_default_zone);
+    let until_option = args.until.as_ref().filter(|option| !option.is_now());
+    let addresses = args.connection.bootstrap_controller.as_deref();
+    anyhow::ensure!(
+        args.since.is_none() || args.from.is_none() || addresses.is_none(),
+        "with --since, name the cluster either as FROM or with --bootstrap-controller"
+    );
+    let states = match &args.since {
+        None => Some((
+            load_image(args, args.from.as_deref())?,
+            load_image(args, args.to.as_deref().or(addresses))?,
+        )),
+        Some(since_option) => match block_on_multi_thread(HistorySource::open(
+            args.from.as_deref().or(addresses),
+            args.connection.command_config(),
+        ))?? {
+            HistorySource::Http(client) => {
+                block_on_multi_thread(read_from_node(
+                    &client,
+                    since_option,
+                    until_option,
+                    args.routine,
+                    &mut print,
+                ))??;
+                None
+            }
+            HistorySource::Apache(controllers) => {
+                let source =
+                    block_on_multi_thread(MetadataSource::from_apache_controllers(&controllers))??;
+                Some(load_images_from_log(&source, since_option, until_option)?)
+            }
+            HistorySource::Log(source) => {
+                let states = load_images_from_log(&source, since_option, until_option);
+                source.close();
+                Some(states?)
+            }
+        },
+    };
+    for change in states.iter().flat_map(|(from, to)| diff_states(from, to)) {
+        if args.routine || !change.is_routine() {
+            print(&serde_json::to_value(change)?)?;
+        }
+    }
+    lines.flush()?;
+    Ok(is_same)
+}
+
+/// Passes on all pages of `/v1/diff`.
+async fn read_from_node(
+    client: &HttpClient,
+    since_option: &TimeOption,
+    until_option: Option<&TimeOption>,
+    routine: bool,
+    print: &mut impl FnMut(&Value) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let mut query = vec![("from", since_option.query_value())];
+    query.extend(until_option.map(|until_option| ("to", until_option.query_value())));
+    let mut printed_count = 0;
+    let mut remaining_count = u64::MAX;
+    while remaining_count > 0 {
+        let parameters =
+            form_urlencoded::Serializer::new(String::new()).extend_pairs(&query).finish();
+        let response =
+            client.get(&format!("/v1/diff?limit=10000&routine={routine}&{parameters}")).await?;
+        http_client::response_warnings(&response).iter().for_each(|warning| print_warning(warning));
+        let page = http_client::read_json(response).await?;
+        let more_count = page["more"].as_u64().unwrap_or_default();
+        ensure!(
+            more_count < remaining_count,
+            "{remaining_count} differences are missing: the release of {client} returns only the first ones"
+        );
+        for change in page["changes"].as_array().into_iter().flatten() {
+            print(change)?;
+            printed_count += 1;
+        }
+        let offset = |state: &str| page[state]["offset"].to_string();
+        query = vec![
+            ("from", offset("from")),
+            ("to", offset("to")),
+            ("skip", format!("{printed_count}")),
+        ];
+        remaining_count = more_count;
+    }
+    Ok(())
+}
+
+fn load_images_from_log(
+    source: &MetadataSource,
+    since_option: &TimeOption,
+    until_option: Option<&TimeOption>,
+) -> anyhow::Result<(Image, Image)> {
+    let last_image = source.image()?;
+    let state_at = |option: &TimeOption| {
+        let position = option.log_position(last_image.end_offset())?;
+        let is_reached = |end_offset, time| match position {
+            OffsetOrTime::Offset(target) => end_offset <= target,
+            OffsetOrTime::Time(target) => time <= target,
+        };
+        let mut state = source.first_state()?;
+        let first_offset = state.end_offset();
+        let time = state.last_time();
+        ensure!(
+            is_reached(first_offset, time),
+            "this log has no state before offset {first_offset} ({})",
+            utc(time)
+        );
+        source.batches(first_offset, &mut |logged| {
+            if is_reached(logged.batch.next_offset(), logged.batch.time()) {
+                state.apply_batch(&logged.batch, &logged.sessionless)?;
+            }
+            Ok(())
+        })?;
+        Ok(state)
+    };
+    Ok((state_at(since_option)?, until_option.map_or_else(|| Ok(last_image.clone()), state_at)?))
+}
+
+fn load_image(args: &DiffArgs, location: Option<&str>) -> anyhow::Result<Image> {
+    if let Some(time) =
+        location.filter(|text| !Path::new(text).exists() && TimeOption::parse(text).is_ok())
+    {
+        bail!(
+            "there is no file {time}. To compare with that time, use --since {}",
+            quote_shell_argument(time)
+        );
+    }
+    let local_settings =
+        if location.is_some() { Default::default() } else { load_settings(None, &[])? };
+    let source = block_on_multi_thread(MetadataSource::open(
+        location,
+        args.connection.command_config(),
+        &local_settings,
+    ))?;
+    let source = source.with_context(|| location.unwrap_or("this machine's node").to_owned())?;
+    let image = source.image();
+    source.close();
+    image
+}

@@ -1,0 +1,361 @@
+//! `yakt tail`: prints each change with its origin as it happens, one per line.
+
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::Value;
+
+use super::block_on_multi_thread;
+use super::cluster_args::ConnectionArgs;
+use super::history_source::{HistorySource, TimeOption, print_warning};
+use super::log_start::LogStartCheck;
+use super::stdout_lines::{Lines, wait_until_closed};
+use crate::admin::inspect::observe::QuorumFollower;
+use crate::admin::inspect::{ChangeQuery, ChangesEnd, MetadataSource, WatchEvent};
+use crate::client::cluster_address::ClusterAddress;
+use crate::client::http_client::HttpClient;
+use crate::client::kafka_client::BootstrapControllers;
+use crate::http::{ChangeFilter, OffsetOrTime, audit_entries};
+use yakt_core::base::time_and_random::utc;
+use yakt_core::describe::ResourceNames;
+use yakt_core::describe::resource_names::{ReplayedNames, UNKNOWN_NAMES_WARNING};
+use yakt_core::image::Image;
+use yakt_core::records::batch::Batch;
+
+/// An election of Apache's controllers takes less time, and causes no warning.
+const SILENCE_WARNING_TIME: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug, Args)]
+pub(super) struct TailArgs {
+    /// An address or the directory of a running node or observer, which is followed; or a stopped controller's directory or
+    /// a .log file of Kafka's, which is printed to its end. A properties file without a filter means -c FILE --until now. By default the node that the
+    /// environment variables configure, or a node with default settings on this machine.
+    #[arg(value_name = "HOST:PORT,...|FILE|DIR", conflicts_with = "bootstrap_controller")]
+    at: Option<String>,
+    /// The properties file of the node to follow.
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["at", "bootstrap_controller"])]
+    config: Option<String>,
+    /// Start at a time like 10m, yesterday or '2026-11-24 08:10' (UTC unless it has a zone), or at an offset of the log.
+    #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse)]
+    since: Option<TimeOption>,
+    /// End at this time or offset, at the latest at the present: --until now. Without --since, the whole history is
+    /// printed up to there.
+    #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse)]
+    until: Option<TimeOption>,
+    /// Print JSON as /v1/audit returns it, one object per line.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    connection: ConnectionArgs,
+    #[command(flatten)]
+    filter: FilterArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Filters (a* matches a prefix, *a* a part)")]
+struct FilterArgs {
+    /// Only these actions, like topic.delete or config.
+    #[arg(long, value_name = "ACTION,...")]
+    action: Option<String>,
+    /// Only changes of this topic.
+    #[arg(long, value_name = "NAME")]
+    topic: Option<String>,
+    /// Only changes of the resource with this key, like broker:101.
+    #[arg(long)]
+    key: Option<String>,
+    /// Only changes by this principal, like User:alice.
+    #[arg(long, value_name = "NAME")]
+    principal: Option<String>,
+    /// Only changes by this client id.
+    #[arg(long, value_name = "ID")]
+    client: Option<String>,
+    /// Only changes from this address.
+    #[arg(long, value_name = "ADDRESS")]
+    host: Option<String>,
+    /// Only changes by this API, like DeleteTopics; HTTP; or yakt.
+    #[arg(long, value_name = "NAME")]
+    api: Option<String>,
+    /// Only changes by users and their programs, or only those by brokers and controllers.
+    #[arg(long, value_name = "WHO", value_parser = ["people", "cluster"])]
+    by: Option<String>,
+    /// Only entries that contain this text.
+    #[arg(short = 'q', long, value_name = "TEXT")]
+    search: Option<String>,
+    /// Include frequent changes made by brokers, for example of the ISR.
+    #[arg(long)]
+    routine: bool,
+}
+
+impl FilterArgs {
+    /// The parameters of `/v1/audit`.
+    fn parameters(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        let Self {
+            action,
+            topic,
+            key,
+            principal,
+            client,
+            host,
+            api,
+            by: author_kind,
+            search,
+            routine,
+        } = self;
+        let all_parameters = [
+            ("action", action),
+            ("topic", topic),
+            ("key", key),
+            ("principal", principal),
+            ("client", client),
+            ("host", host),
+            ("api", api),
+            ("by", author_kind),
+            ("q", search),
+        ];
+        let present_parameters =
+            all_parameters.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)));
+        // All releases know this name.
+        present_parameters.chain(routine.then_some(("routine", "true")))
+    }
+
+    fn query(&self) -> String {
+        form_urlencoded::Serializer::new(String::new()).extend_pairs(self.parameters()).finish()
+    }
+}
+
+/// Prints changes until it is stopped; those of a file or of a stopped node to their end.
+pub(super) fn run_tail(args: &TailArgs) -> anyhow::Result<()> {
+    let mut args = args.clone();
+    // Scripts rely on the end of `yakt tail FILE`. No release has had both that end and filters.
+    let is_properties_file = |at: &str| {
+        ClusterAddress::is_path(at) && !MetadataSource::is_log_path(std::path::Path::new(at))
+    };
+    if args.at.as_deref().is_some_and(is_properties_file)
+        && args.until.is_none()
+        && args.filter.parameters().next().is_none()
+    {
+        args.until = Some(TimeOption::parse("now").map_err(anyhow::Error::msg)?);
+    }
+    let args = &args;
+    args.since.iter().chain(&args.until).for_each(TimeOption::warn_about_default_zone);
+    let mut printer = Printer { stdout_lines: Lines::new(), is_json: args.json };
+    let addresses = args.connection.bootstrap_controller.as_deref();
+    let location = args.at.as_deref().or(args.config.as_deref()).or(addresses);
+    match block_on_multi_thread(HistorySource::open(location, args.connection.command_config()))?? {
+        HistorySource::Http(client) => tail_node(args, &client, &mut printer),
+        HistorySource::Apache(controllers) => tail_apache(args, &controllers, &mut printer),
+        HistorySource::Log(source) => {
+            let result = tail_log(args, &source, &mut printer);
+            source.close();
+            printer.stdout_lines.flush()?;
+            result
+        }
+    }
+}
+
+fn tail_node(args: &TailArgs, client: &HttpClient, printer: &mut Printer) -> anyhow::Result<()> {
+    let query = ChangeQuery {
+        since: args.since.as_ref().map(TimeOption::query_value),
+        until: match &args.until {
+            None => ChangesEnd::Never,
+            Some(until_option) if until_option.is_now() => ChangesEnd::Now,
+            Some(until_option) => ChangesEnd::At(until_option.fixed_query_value()),
+        },
+        parameters: format!("before=true&{}", args.filter.query()),
+    };
+    let mut on_event = |event| match event {
+        WatchEvent::Change(entry) => {
+            printer.print_entry(&entry)?;
+            printer.stdout_lines.flush()
+        }
+        WatchEvent::Warning(text) => {
+            print_warning(&text);
+            Ok(())
+        }
+    };
+    block_on_multi_thread(async {
+        tokio::select! {
+            result = client.read_changes(&query, &mut on_event) => result,
+            () = wait_until_closed() => Ok(()),
+        }
+    })?
+}
+
+/// Prints the past from a copy of the log, and then follows the leader.
+fn tail_apache(
+    args: &TailArgs,
+    controllers: &BootstrapControllers,
+    printer: &mut Printer,
+) -> anyhow::Result<()> {
+    let mut image = Image::default();
+    if args.since.is_some() || args.until.is_some() {
+        let source = block_on_multi_thread(MetadataSource::from_apache_controllers(controllers))??;
+        tail_log(args, &source, printer)?;
+        printer.stdout_lines.flush()?;
+        if args.until.is_some() {
+            return Ok(());
+        }
+        image = source.image()?;
+    }
+    let filter = ChangeFilter::from_query(&args.filter.query())?;
+    let follow = Box::pin(async {
+        let mut follower = QuorumFollower::in_memory(controllers, image);
+        if args.since.is_none() {
+            follower.catch_up().await?;
+        }
+        print_warning(
+            "following Apache Kafka's controllers, whose log does not say who made a change",
+        );
+        loop {
+            let mut state = follower.image().clone();
+            let batches = match follower.next_batches(Some(SILENCE_WARNING_TIME)).await {
+                Err(error) if !follower.has_stopped() => {
+                    print_warning(&format!(
+                        "connection to the controllers lost ({error:#}): reconnecting"
+                    ));
+                    follower.next_batches(None).await?
+                }
+                batches => batches?,
+            };
+            if batches.is_empty() && follower.image().end_offset() > state.end_offset() {
+                print_warning(
+                    "changes made in between are no longer available: continuing with new ones",
+                );
+            }
+            let names = ResourceNames::new(follower.image().clone());
+            for batch in batches {
+                let entries = audit_entries(&batch.clone().into(), &names, &filter, Some(&state))?;
+                entries.iter().try_for_each(|entry| printer.print_entry(entry))?;
+                state.apply_batch(&batch, &[])?;
+            }
+            printer.stdout_lines.flush()?;
+        }
+    });
+    block_on_multi_thread(async {
+        tokio::select! {
+            result = follow => result,
+            () = wait_until_closed() => Ok(()),
+        }
+    })?
+}
+
+fn tail_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> anyhow::Result<()> {
+    args.filter
+        .parameters()
+        .filter_map(|(name, value)| ChangeFilter::unknown_value_warning(name, value))
+        .for_each(|warning| print_warning(&warning));
+    let filter = ChangeFilter::from_query(&args.filter.query())?;
+    // Records identify topics by id. A file without the beginning of the log does not name all of them.
+    let last_image = source.image().unwrap_or_default();
+    let end_offset = last_image.end_offset();
+    let position = |option: Option<&TimeOption>| {
+        option.map(|option| option.log_position(end_offset)).transpose()
+    };
+    let start_position = position(args.since.as_ref())?;
+    let end_position = position(args.until.as_ref().filter(|option| !option.is_now()))?;
+    let mut state = source.first_state().ok();
+    let mut names = ReplayedNames::new(state.clone().unwrap_or_default(), last_image);
+    let mut log_start = LogStartCheck::new(start_position);
+    source.batches(0, &mut |logged| {
+        let batch = &logged.batch;
+        log_start.note_batch(batch);
+        let is_known =
+            state.as_ref().is_some_and(|image| image.end_offset() == batch.base_offset());
+        if start_position.is_none_or(|bound| !is_batch_before(batch, bound))
+            && end_position.is_none_or(|bound| is_batch_before(batch, bound))
+        {
+            let image_before = state.as_ref().filter(|_| is_known);
+            let entries = audit_entries(&logged, &names, &filter, image_before)?;
+            entries.iter().try_for_each(|entry| printer.print_entry(entry))?;
+        }
+        if !is_known {
+            names.note_batch(batch);
+        }
+        // Without a state, changes are printed without old values.
+        state.take_if(|image| is_known && image.apply_batch(batch, &logged.sessionless).is_err());
+        Ok(())
+    })?;
+    if names.has_unknown_names() {
+        print_warning(UNKNOWN_NAMES_WARNING);
+    }
+    log_start.finish(source)
+}
+
+fn is_batch_before(batch: &Batch, position: OffsetOrTime) -> bool {
+    match position {
+        OffsetOrTime::Offset(offset) => batch.next_offset() <= offset,
+        OffsetOrTime::Time(time) => batch.time() < time,
+    }
+}
+
+struct Printer {
+    stdout_lines: Lines,
+    is_json: bool,
+}
+
+impl Printer {
+    /// Prints what one request changed, or the controller's own work.
+    fn print_entry(&mut self, entry: &Value) -> anyhow::Result<()> {
+        if self.is_json {
+            return self.stdout_lines.write_line(entry);
+        }
+        let time = utc(entry["time"].as_i64().unwrap_or_default());
+        let author = format_author(entry);
+        for change in entry["changes"].as_array().into_iter().flatten() {
+            let text = change["text"].as_str().unwrap_or_default();
+            self.stdout_lines.write_line(format_args!("{time}  {author}{text}"))?;
+        }
+        // Nodes of older releases send only the first changes of an entry.
+        match entry["more"].as_u64() {
+            None | Some(0) => Ok(()),
+            Some(omitted_count) => self
+                .stdout_lines
+                .write_line(format_args!("{time}  {author}{omitted_count} more changes")),
+        }
+    }
+}
+
+/// `User:alice (kafka-topics, 10.0.0.9): `, or the reason of a change by the controller; empty if the log
+/// does not say.
+fn format_author(entry: &Value) -> String {
+    let field = |name: &str| entry[name].as_str().filter(|text| !text.is_empty());
+    if let Some(reason) = field("because") {
+        return format!("({reason}) ");
+    }
+    let client: Vec<&str> = ["client_id", "host"].into_iter().filter_map(field).collect();
+    match (field("principal"), client.is_empty()) {
+        (None, _) => String::new(),
+        // YAKt's controllers register over their own connections, without a user.
+        (Some("User:ANONYMOUS"), _) if field("api") == Some("ControllerRegistration") => {
+            "controller: ".to_owned()
+        }
+        (Some(principal), true) => format!("{principal}: "),
+        (Some(principal), false) => format!("{principal} ({}): ", client.join(", ")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn author_is_formatted_from_known_fields() {
+        let entry = |principal: &str, client: &str, host: &str| json!({"principal": principal, "client_id": client, "host": host, "because": null});
+        for (entry, expected) in [
+            (entry("User:a", "kafka-topics", "::1"), "User:a (kafka-topics, ::1): "),
+            (entry("User:a", "", ""), "User:a: "),
+            (json!({"principal": null}), ""),
+            (
+                json!({"principal": "User:ANONYMOUS", "api": "ControllerRegistration"}),
+                "controller: ",
+            ),
+            (json!({"principal": "User:ANONYMOUS", "api": "CreateTopics"}), "User:ANONYMOUS: "),
+            (json!({"because": "leaders are balanced"}), "(leaders are balanced) "),
+        ] {
+            assert_eq!(format_author(&entry), expected);
+        }
+        assert_eq!(utc(1_700_000_000_123), "2023-11-14T22:13:20Z");
+    }
+}

@@ -1,0 +1,77 @@
+//! Requests to brokers whose responses are checked: for their form, and for who has sent them.
+
+use anyhow::{Context, Result, bail, ensure};
+use bytes::Bytes;
+use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::DescribeConfigsRequest;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::protocol::{Decodable, Request};
+
+use super::kafka_client::KafkaClient;
+use yakt_core::api::message_schemas::{CONFIGS_RESPONSE, MessageSchema, check_response};
+use yakt_core::base::ids::{BrokerId, ConfigKind};
+
+const DESCRIBE_CONFIGS_VERSION: i16 = 4;
+/// The queries for logs, and their check in `yakt doctor`, use this version and the next three values.
+pub(crate) const LIST_OFFSETS_VERSION: i16 = 6;
+/// The first version with topic ids. A broker of another cluster does not know them.
+pub(crate) const FETCH_VERSION: i16 = 13;
+pub(crate) const DEBUGGING_REPLICA_ID: BrokerId = BrokerId(-2);
+pub(crate) const LATEST_TIMESTAMP: i64 = -1;
+/// Most memory that one response of [`send_checked`] may take when it is decoded.
+const DECODED_BYTES_MAX: usize = 64 << 20;
+
+/// The address of a broker leads to another one.
+#[derive(Debug, thiserror::Error)]
+#[error("another broker answers at {0}")]
+pub(crate) struct WrongBroker(String);
+
+/// Checks that this broker is at the other end of the connection, and not another one behind the same address. A broker
+/// refuses DescribeConfigs for any other id. Returns `false` if the controller's principal may not ask.
+pub(crate) async fn check_identity(client: &mut KafkaClient, id: BrokerId) -> Result<bool> {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(ConfigKind::Broker as i8)
+        .with_resource_name(id.0.to_string().into())
+        .with_configuration_keys(Some(vec!["process.roles".into()]));
+    let request = DescribeConfigsRequest::default().with_resources(vec![resource]);
+    let response =
+        send_checked(client, &CONFIGS_RESPONSE, DESCRIBE_CONFIGS_VERSION, &request).await?;
+    let result = response.results.first().context("its response is empty")?;
+    match ResponseError::try_from_code(result.error_code) {
+        Some(ResponseError::ClusterAuthorizationFailed) => return Ok(false),
+        Some(ResponseError::InvalidRequest) => {
+            bail!(WrongBroker(client.address.clone()))
+        }
+        Some(error) => bail!("DescribeConfigs failed: {error}"),
+        None => {}
+    }
+    // A YAKt node also responds for registered brokers, without their files.
+    let mut roles = result.configs.iter().filter_map(|config| config.value.as_deref());
+    ensure!(roles.any(|roles| roles.contains("broker")), "{} is not a broker", client.address);
+    Ok(true)
+}
+
+/// Sends a request, and decodes its response with [`decode_checked`].
+pub(crate) async fn send_checked<R: Request>(
+    client: &mut KafkaClient,
+    schema: &MessageSchema,
+    version: i16,
+    request: &R,
+) -> Result<R::Response> {
+    let body = client.send_without_decoding(version, request).await?;
+    decode_checked(body, schema, version, DECODED_BYTES_MAX)
+}
+
+/// Checks a response against its schema before it is decoded: the decoder reserves memory for any length that a
+/// response claims.
+pub(super) fn decode_checked<R: Decodable>(
+    mut body: Bytes,
+    schema: &MessageSchema,
+    version: i16,
+    decoded_bytes_max: usize,
+) -> Result<R> {
+    let decoded_bytes =
+        check_response(schema, version, &body).context("its response is invalid")?;
+    ensure!(decoded_bytes <= decoded_bytes_max, "its response is too large");
+    R::decode(&mut body, version)
+}

@@ -1,0 +1,168 @@
+//! Which objects and which changes a reader with limits sees. Each needs the permission of the Kafka request, or of the
+//! list, that shows it. What none of these shows needs `Describe` on the cluster.
+
+use super::reader_rights::{AclRights, Limits, ReaderRights};
+use crate::http::response::HttpError;
+use yakt_core::base::ids::{ConfigKind, ConfigResource};
+use yakt_core::describe::ChangeDescription;
+use yakt_core::describe::resource_name_format::parse_config_key;
+use yakt_core::image::acls::{LITERAL, WILDCARD};
+use yakt_core::image::{ChangedObject, DeletedObject, ObjectChange};
+use yakt_core::records::DelegationTokenRecord;
+use yakt_core::rules::access::acls::{GROUP, TOPIC};
+use yakt_core::rules::access::authorize::AclOperation::{
+    Describe, DescribeConfigs, DescribeTokens,
+};
+use yakt_core::rules::access::authorize::{AclResource, RequestAuthorizer};
+use yakt_core::rules::access::delegation_tokens;
+
+impl ReaderRights {
+    /// A test for the objects of deltas.
+    pub(in crate::http) fn object_filter<'a>(
+        &'a self,
+    ) -> impl FnMut(&ObjectChange<'a>) -> bool + Send + 'a {
+        let mut check = self.limited().map(PermissionCheck::new);
+        move |change| check.as_mut().is_none_or(|check| check.sees_object(&change.what))
+    }
+
+    /// Whether the reader sees this change of the history, at least in part.
+    pub(in crate::http) fn sees_change(&self, change: &ChangeDescription) -> bool {
+        self.limited().is_none_or(|rights| PermissionCheck::new(rights).sees_change(change))
+    }
+
+    /// Removes the part of a change that the reader does not see.
+    pub(in crate::http) fn redact(&self, change: &mut ChangeDescription) {
+        if let Some((rights, _)) = self.limited().filter(|_| change.includes_topic_configs())
+            && !rights.authorizer().may_also(DescribeConfigs, AclResource::Topic(&change.key))
+        {
+            change.remove_topic_configs();
+        }
+    }
+
+    /// Refuses a reader for whom every history is empty, so that it does not take that for a cluster without changes.
+    pub(in crate::http) fn check_sees_history(&self) -> Result<(), HttpError> {
+        match self.limited().is_none_or(|rights| PermissionCheck::new(rights).sees_anything()) {
+            true => Ok(()),
+            false => self.check_describes_cluster(),
+        }
+    }
+}
+
+struct PermissionCheck<'a> {
+    rights: &'a AclRights,
+    limits: Limits,
+    authorizer: RequestAuthorizer<'a>,
+    /// The last topic with its result. The partitions of a topic mostly follow each other.
+    last_topic: Option<(&'a str, bool)>,
+}
+
+impl<'a> PermissionCheck<'a> {
+    fn new((rights, limits): (&'a AclRights, Limits)) -> Self {
+        Self { rights, limits, authorizer: rights.authorizer(), last_topic: None }
+    }
+
+    fn sees_object(&mut self, object: &ChangedObject<'a>) -> bool {
+        use {ChangedObject as Changed, DeletedObject as Deleted};
+        let topic = match *object {
+            Changed::Topic(topic) => topic.name(),
+            Changed::Partition(partition) => partition.topic_name(),
+            Changed::Deleted(
+                Deleted::Topic { name: topic, .. } | Deleted::Partition { topic, .. },
+            ) => topic,
+            Changed::Config(resource, _) | Changed::Deleted(Deleted::Config(resource)) => {
+                return self.sees_config(resource);
+            }
+            Changed::Quota(..) | Changed::Deleted(Deleted::Quota(_)) => {
+                return self.limits.describes_cluster_configs;
+            }
+            Changed::Token(token) | Changed::Deleted(Deleted::Token(token)) => {
+                return self.sees_token(token);
+            }
+            Changed::Feature(..)
+            | Changed::Broker(..)
+            | Changed::Closed(..)
+            | Changed::Controller(_)
+            | Changed::ProducerBlock(_)
+            | Changed::Acl(_)
+            | Changed::Credential(_)
+            | Changed::Deleted(
+                Deleted::Feature(_)
+                | Deleted::Broker { .. }
+                | Deleted::Controller(_)
+                | Deleted::Acl(_)
+                | Deleted::Credential(_),
+            ) => return self.limits.describes_cluster,
+        };
+        let known_result = self.last_topic.filter(|(last_topic, _)| *last_topic == topic);
+        let result = known_result.unwrap_or_else(|| (topic, self.sees_topic(topic)));
+        self.last_topic.insert(result).1
+    }
+
+    fn sees_change(&self, change: &ChangeDescription) -> bool {
+        // The record that clears the eligible leader replicas has its topic as the key, or none for all topics.
+        let topic = change.topic.as_deref().unwrap_or(&change.key);
+        match change.action.split_once('.').unwrap_or_default() {
+            ("topic", "protect" | "unprotect") => {
+                self.limits.describes_cluster && self.sees_topic(topic)
+            }
+            ("topic" | "partition", _) if !topic.is_empty() => self.sees_topic(topic),
+            ("config", _) => parse_config_key(&change.key).is_some_and(|it| self.sees_config(&it)),
+            ("quota", _) => self.limits.describes_cluster_configs,
+            // The history does not have the owner of a token that no longer exists.
+            ("token", _) => match self.rights.view().image.delegation_token(&change.key) {
+                Some(token) => self.sees_token(token),
+                None => self.sees_token(&DelegationTokenRecord {
+                    token_id: change.key.clone(),
+                    ..Default::default()
+                }),
+            },
+            _ => self.limits.describes_cluster,
+        }
+    }
+
+    fn sees_topic(&self, name: &str) -> bool {
+        self.authorizer.may_also(Describe, AclResource::Topic(name))
+    }
+
+    fn sees_config(&self, ConfigResource { kind, name }: &ConfigResource) -> bool {
+        match kind {
+            ConfigKind::Topic => {
+                self.authorizer.may_also(DescribeConfigs, AclResource::Topic(name))
+            }
+            ConfigKind::Group => {
+                self.authorizer.may_also(DescribeConfigs, AclResource::Group(name))
+            }
+            ConfigKind::Broker | ConfigKind::ClientMetrics => self.limits.describes_cluster_configs,
+        }
+    }
+
+    /// The rule of DescribeDelegationToken.
+    fn sees_token(&self, token: &DelegationTokenRecord) -> bool {
+        let caller = self.rights.view().caller;
+        let may = |operation, resource| self.authorizer.may_also(operation, resource);
+        delegation_tokens::check_caller(caller).is_ok()
+            && (delegation_tokens::is_shown_to(token, &caller.principal)
+                || may(Describe, AclResource::DelegationToken(&token.token_id))
+                || (!token.owner.is_empty()
+                    && may(DescribeTokens, AclResource::User(&token.owner))))
+    }
+
+    fn sees_anything(&self) -> bool {
+        // A name of each own pattern for which no longer pattern exists, and a name that only the wildcard matches.
+        let sample_names = |resource_type| {
+            let entries = self.authorizer.own_entries(resource_type);
+            let names = entries.map(|entry| match &entry.resource_name {
+                name if entry.pattern_type == LITERAL && name != WILDCARD => name.clone(),
+                prefix => format!("{prefix}\0"),
+            });
+            names.chain(["\0".to_owned()])
+        };
+        let sees_config = |kind, name| self.sees_config(&ConfigResource { kind, name });
+        self.limits.describes_cluster
+            || self.limits.describes_cluster_configs
+            || sample_names(TOPIC)
+                .any(|name| self.sees_topic(&name) || sees_config(ConfigKind::Topic, name))
+            || sample_names(GROUP).any(|name| sees_config(ConfigKind::Group, name))
+            || self.rights.view().image.delegation_tokens().any(|token| self.sees_token(token))
+    }
+}

@@ -1,0 +1,328 @@
+//! `/v1/brokers`, `/v1/acls` and `/v1/users`: registered brokers, ACLs, and users with passwords.
+
+use axum::Extension;
+use axum::extract::{Query, State};
+use axum::response::Response;
+use rustc_hash::FxHashMap;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use super::json_views;
+use super::json_views::{BrokerJson, CredentialJson};
+use super::partition_conditions::are_all_replicas_in_sync;
+use crate::http::HttpContext;
+use crate::http::extractors::CheckedExtractor;
+use crate::http::history::state_at::RequestedState;
+use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ItemBudget, ListQueue};
+use crate::http::query_parameters::query_parameters;
+use crate::http::response::{HttpError, JsonReply};
+use yakt_core::base::ids::BrokerId;
+use yakt_core::image::{BrokerRegistration, Image, PartitionCursor};
+use yakt_core::records::AccessControlEntryRecord;
+use yakt_core::rules::access::acls::{ALL_USERS, AclFilter, ReadableAcl, names};
+use yakt_core::settings::Settings;
+
+/// Maximum number of elements in a response.
+pub(crate) const ELEMENTS_MAX: usize = 10_000;
+
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct ListQuery {
+        /// Only entries that contain this text.
+        q: Option<String> = Text,
+        /// Start of the page: the next of the previous answer.
+        from: Option<String> = RowNumber,
+        /// Maximum number of entries.
+        limit: Option<String> = Limit(ELEMENTS_MAX),
+    }
+}
+
+impl ListQuery {
+    /// The requested part of a list, and where the next one begins. `default_limit`: the number of elements without
+    /// `limit`.
+    pub(crate) fn select_page<T>(
+        &self,
+        elements: impl Iterator<Item = T>,
+        default_limit: usize,
+        text: impl Fn(&T) -> String,
+        budget: &ItemBudget,
+    ) -> Result<(Vec<T>, Option<usize>), HttpError> {
+        let from = match self.from.as_deref().map(str::parse::<usize>) {
+            None => 0,
+            Some(Ok(from)) => from,
+            Some(Err(_)) => {
+                return Err(HttpError::bad_request(
+                    "from must be a number: the next of the previous answer.",
+                ));
+            }
+        };
+        let limit = match self.limit.as_deref() {
+            None => default_limit,
+            requested => parse_limit(requested, ELEMENTS_MAX)?,
+        };
+        let search_text = self.q.as_deref().unwrap_or_default().to_lowercase();
+        let is_match = |element: &T| {
+            search_text.is_empty() || text(element).to_lowercase().contains(&search_text)
+        };
+        let items_per_candidate = if search_text.is_empty() { 1 } else { ITEMS_PER_ELEMENT };
+        let candidates = elements.take_while(|_| budget.try_consume(items_per_candidate));
+        let mut matching_items = candidates.filter(is_match).skip(from);
+        let page = matching_items
+            .by_ref()
+            .take(limit)
+            .take_while(|_| budget.try_consume(ITEMS_PER_ELEMENT));
+        let page: Vec<T> = page.collect();
+        let next_start = matching_items.next().map(|_| from.saturating_add(limit));
+        Ok((page, next_start))
+    }
+}
+
+/// The requested number of elements, up to `max_limit`.
+pub(crate) fn parse_limit(text: Option<&str>, max_limit: usize) -> Result<usize, HttpError> {
+    match text.map(str::parse) {
+        None => Ok(max_limit),
+        Some(Ok(limit)) if (1..=max_limit).contains(&limit) => Ok(limit),
+        Some(_) => Err(HttpError::bad_request(format!("limit must be from 1 to {max_limit}."))),
+    }
+}
+
+/// The registered brokers.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct BrokersJson {
+    /// By id.
+    brokers: Vec<BrokerJson>,
+    /// Ask from here on for more; absent: that was all.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<usize>,
+}
+
+/// `GET /v1/brokers`. The search also finds racks, hosts, ids, and `fenced` brokers.
+pub(crate) async fn get_brokers(
+    Extension(ListQueue(queue)): Extension<ListQueue>,
+    requested_state: RequestedState,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<ListQuery>>,
+) -> Response {
+    queue
+        .respond_with_budget(move |budget| list_brokers(requested_state.image(), &query, budget))
+        .await
+}
+
+fn list_brokers(
+    image: &Image,
+    query: &ListQuery,
+    budget: &ItemBudget,
+) -> Result<JsonReply<BrokersJson>, HttpError> {
+    let search_text = |broker: &&BrokerRegistration| {
+        let hosts: Vec<_> = broker.end_points.iter().map(|endpoint| &*endpoint.host).collect();
+        let state = if broker.fenced { "fenced" } else { "alive" };
+        let rack = broker.rack.as_deref().unwrap_or_default();
+        format!("{} {state} {rack} {}", broker.id.0, hosts.join(" "))
+    };
+    let (page, next_page_start) =
+        query.select_page(image.brokers(), usize::MAX, search_text, budget)?;
+    let out_of_sync = count_out_of_sync_replicas(image, &page, budget);
+    let brokers = page.into_iter();
+    let brokers = brokers.map(|broker| {
+        let incarnation = image.incarnation(broker.incarnation_id);
+        BrokerJson::new(image, broker, incarnation).with_counts(
+            image,
+            broker,
+            out_of_sync.get(&broker.id).copied().unwrap_or(0),
+        )
+    });
+    Ok(JsonReply::at_image_end(
+        image,
+        BrokersJson { brokers: brokers.collect(), next: next_page_start },
+    ))
+}
+
+/// The number of replicas that are not in sync, by broker. If there is any, it reads the partitions of these brokers, or
+/// all partitions if those are fewer.
+fn count_out_of_sync_replicas(
+    image: &Image,
+    brokers: &[&BrokerRegistration],
+    budget: &ItemBudget,
+) -> FxHashMap<BrokerId, usize> {
+    let mut counts = FxHashMap::default();
+    let replicas: usize = brokers.iter().map(|broker| image.replica_count(broker.id)).sum();
+    let partitions = image.counts().partitions;
+    if are_all_replicas_in_sync(image) || !budget.try_consume(replicas.min(partitions)) {
+        return counts;
+    }
+    if replicas < partitions {
+        for id in brokers.iter().map(|broker| broker.id) {
+            let out_of_sync =
+                image.partitions_on_broker(id, PartitionCursor::default()).filter(|partition| {
+                    !partition.is_in_sync(id) && partition.replicas().contains(&id)
+                });
+            counts.insert(id, out_of_sync.count());
+        }
+        return counts;
+    }
+    for partition in
+        image.partitions().filter(|partition| partition.isr_count() < partition.replica_count())
+    {
+        let isr = partition.isr();
+        for broker in partition.replicas().iter().filter(|replica| !isr.contains(replica)) {
+            *counts.entry(*broker).or_default() += 1;
+        }
+    }
+    counts
+}
+
+/// An access control entry, by the names that Kafka's tools have for its parts.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct AclEntryJson {
+    /// Its id.
+    id: String,
+    /// The entry in words.
+    text: String,
+    /// The principal that it applies to.
+    principal: String,
+    /// From where; `*`: anywhere.
+    host: String,
+    /// Like READ.
+    operation: &'static str,
+    /// ALLOW or DENY.
+    permission: &'static str,
+    /// Like TOPIC.
+    resource: &'static str,
+    /// Name of the resource, or its beginning.
+    name: String,
+    /// LITERAL or PREFIXED.
+    pattern: &'static str,
+}
+
+impl From<&AccessControlEntryRecord> for AclEntryJson {
+    fn from(acl: &AccessControlEntryRecord) -> Self {
+        let [resource, pattern, operation, permission] = names(acl);
+        Self {
+            id: json_views::id(acl.id),
+            text: ReadableAcl(acl).to_string(),
+            principal: acl.principal.clone(),
+            host: acl.host.clone(),
+            operation,
+            permission,
+            resource,
+            name: acl.resource_name.clone(),
+            pattern,
+        }
+    }
+}
+
+/// Access control entries.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct AclsJson {
+    /// Those that match. With a topic, a group or a principal, denials come first.
+    acls: Vec<AclEntryJson>,
+    /// Ask from here on for more; null: that was all.
+    next: Option<usize>,
+    /// Principals to which no entry applies, because they may do everything: `super.users` of this controller.
+    super_users: Vec<String>,
+    /// Whether all users may access a resource without ACLs: `allow.everyone.if.no.acl.found` of this controller.
+    everyone_if_no_acl: bool,
+    /// Whether this controller has an authorizer. Without one it applies no entry.
+    authorizer: bool,
+}
+
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct AclsQuery {
+        #[serde(flatten)]
+        list: ListQuery,
+        /// Only entries that apply to this topic, also by a prefix or to all topics.
+        topic: Option<String> = Text,
+        /// The filter like topic, but for a group.
+        group: Option<String> = Text,
+        /// Only entries that apply to this principal, like User:alice, also those for all users.
+        principal: Option<String> = Text,
+    }
+}
+
+/// `GET /v1/acls`.
+pub(crate) async fn get_acls(
+    State(context): State<HttpContext>,
+    Extension(ListQueue(queue)): Extension<ListQueue>,
+    requested_state: RequestedState,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<AclsQuery>>,
+) -> Response {
+    let list = move |budget: &ItemBudget| {
+        list_acls(requested_state.image(), &context.settings, &query, budget)
+    };
+    queue.respond_with_budget(list).await
+}
+
+fn list_acls(
+    image: &Image,
+    settings: &Settings,
+    query: &AclsQuery,
+    budget: &ItemBudget,
+) -> Result<JsonReply<AclsJson>, HttpError> {
+    let AclsQuery { topic, group, principal, list } = query;
+    let resource = match (topic, group) {
+        (Some(_), Some(_)) => return Err(HttpError::bad_request("Give topic or group, not both.")),
+        (Some(topic), None) => Some(AclFilter::applying_to_topic(topic)),
+        (None, Some(group)) => Some(AclFilter::applying_to_group(group)),
+        (None, None) => None,
+    };
+    let matches_principal = |acl: &&AccessControlEntryRecord| {
+        principal.as_ref().is_none_or(|name| [name, ALL_USERS].contains(&&*acl.principal))
+    };
+    let text = |acl: &&AccessControlEntryRecord| ReadableAcl(acl).to_string();
+    let (page, next_start) = if resource.is_none() && principal.is_none() {
+        list.select_page(image.acls().map(|acl| &acl.value), ELEMENTS_MAX, text, budget)?
+    } else {
+        let mut matching_acls: Vec<_> = match &resource {
+            _ if !budget.try_consume(image.acl_count()) => Vec::new(),
+            Some(filter) => filter.find(image).filter(matches_principal).collect(),
+            None => image
+                .acls_from(i8::MIN, "")
+                .map(|acl| &acl.value)
+                .filter(matches_principal)
+                .collect(),
+        };
+        // Stable: the order of resources stays.
+        matching_acls.sort_by_key(|acl| acl.permission_type);
+        list.select_page(matching_acls.into_iter(), ELEMENTS_MAX, text, budget)?
+    };
+    let body = AclsJson {
+        acls: page.into_iter().map(AclEntryJson::from).collect(),
+        next: next_start,
+        super_users: settings.super_users.iter().cloned().collect(),
+        everyone_if_no_acl: settings.allow_everyone_if_no_acl_found,
+        authorizer: settings.authorizer_is_set,
+    };
+    Ok(JsonReply::at_image_end(image, body))
+}
+
+/// Users that have passwords.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct UsersJson {
+    users: Vec<CredentialJson>,
+    /// Ask from here on for more; null: that was all.
+    next: Option<usize>,
+}
+
+/// `GET /v1/users`.
+pub(crate) async fn list_users(
+    Extension(ListQueue(queue)): Extension<ListQueue>,
+    requested_state: RequestedState,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<ListQuery>>,
+) -> Response {
+    let list = move |budget: &ItemBudget| {
+        let credentials =
+            requested_state.image().scram_credentials().map(|credential| &credential.value);
+        let (page, next_page_start) = query.select_page(
+            credentials,
+            ELEMENTS_MAX,
+            |credential| credential.name.clone(),
+            budget,
+        )?;
+        let users = page.into_iter().map(CredentialJson::from).collect();
+        Ok::<_, HttpError>(JsonReply::at_image_end(
+            requested_state.image(),
+            UsersJson { users, next: next_page_start },
+        ))
+    };
+    queue.respond_with_budget(list).await
+}

@@ -1,0 +1,231 @@
+//! What can need attention in a partition, in the terms of `kafka-topics.sh --describe` (`TopicCommand`, 4.3.1).
+
+use std::collections::BTreeMap;
+
+use rustc_hash::FxHashMap;
+
+use crate::http::HttpContext;
+use crate::http::history::state_at::RequestedState;
+use yakt_core::base::ids::BrokerId;
+use yakt_core::health::PartitionIds;
+use yakt_core::image::{Image, PartitionView};
+
+/// One of the conditions of a partition. They do not exclude each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PartitionCondition {
+    /// It has no leader.
+    Offline,
+    /// It has a leader, but fewer in-sync replicas than min.insync.replicas: writes with acks=all fail.
+    UnderMinIsr,
+    /// Replicas are out of sync; those that a reassignment adds do not count.
+    UnderReplicated,
+    /// A reassignment is in progress.
+    Reassigning,
+    /// All its replicas are in one rack, although the cluster has several.
+    OneRack,
+    /// It has no more in-sync replicas than min.insync.replicas: one more failure stops writes with acks=all.
+    AtMinIsr,
+    /// Its leader is not the preferred one.
+    NotPreferred,
+    /// Its leader is recovering from an unclean election, or the health still reports that election: records may be lost.
+    UncleanElection,
+    /// It has no more replicas than min.insync.replicas, whichever of them are in sync: the failure of any replica stops
+    /// writes with acks=all. Replicas that a reassignment adds do not count.
+    NoSpareReplica,
+}
+
+/// All conditions with their names, the worst first.
+const TABLE: [(PartitionCondition, &str); 9] = [
+    (PartitionCondition::Offline, "offline"),
+    (PartitionCondition::UnderMinIsr, "under_min_isr"),
+    (PartitionCondition::UnderReplicated, "under_replicated"),
+    (PartitionCondition::Reassigning, "reassigning"),
+    (PartitionCondition::OneRack, "one_rack"),
+    (PartitionCondition::AtMinIsr, "at_min_isr"),
+    (PartitionCondition::NotPreferred, "not_preferred"),
+    (PartitionCondition::UncleanElection, "unclean_election"),
+    (PartitionCondition::NoSpareReplica, "no_spare_replica"),
+];
+
+/// The names of all conditions.
+pub(crate) const NAMES: [&str; TABLE.len()] = {
+    let mut names = [""; TABLE.len()];
+    let mut index = 0;
+    while index < names.len() {
+        names[index] = TABLE[index].1;
+        index += 1;
+    }
+    names
+};
+
+/// The names of the conditions as a JSON schema.
+pub(crate) const SCHEMA: &str = r#"{"type": "string", "enum": ["offline", "under_min_isr", "under_replicated",
+    "reassigning", "one_rack", "at_min_isr", "not_preferred", "unclean_election", "no_spare_replica"]}"#;
+
+impl PartitionCondition {
+    /// The condition with this name.
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        TABLE
+            .iter()
+            .find(|(_, condition_name)| *condition_name == name)
+            .map(|(condition, _)| *condition)
+    }
+
+    /// Whether this partition is in this condition. `min_isr`: min.insync.replicas of the topic.
+    #[inline]
+    pub(crate) fn matches_partition(
+        self,
+        partition: PartitionView<'_>,
+        min_isr: i32,
+        context: &ConditionContext,
+    ) -> bool {
+        // A partition with fewer replicas needs all of them (`Partition.effectiveMinIsr`, 4.3.1).
+        let min_isr =
+            || usize::try_from(min_isr).unwrap_or_default().min(partition.replica_count());
+        match self {
+            Self::Offline => partition.leader().is_none(),
+            Self::UnderMinIsr => partition.isr_count() < min_isr() && partition.leader().is_some(),
+            Self::UnderReplicated => partition.is_under_replicated(),
+            Self::Reassigning => partition.is_reassigning(),
+            Self::OneRack => context.racks.is_single_rack(partition),
+            Self::AtMinIsr => partition.isr_count() == min_isr(),
+            Self::NotPreferred => partition.leader() != partition.preferred_leader(),
+            Self::UncleanElection => {
+                let elected = &context.uncleanly_elected;
+                partition.recovering()
+                    || elected.count() > 0
+                        && elected.contains(partition.topic_id(), partition.index())
+            }
+            Self::NoSpareReplica => {
+                partition.replica_count() <= min_isr() + partition.adding().len()
+            }
+        }
+    }
+
+    /// The number of partitions in this condition, if the image has it without a look at all of them.
+    pub(crate) fn count_from_counters(self, image: &Image) -> Option<usize> {
+        let counts = image.counts();
+        match self {
+            Self::Offline => Some(counts.leaderless),
+            Self::UnderReplicated => Some(counts.under_replicated),
+            Self::NotPreferred => Some(counts.not_preferred),
+            Self::Reassigning => Some(image.reassigning().count()),
+            Self::UnderMinIsr if are_all_replicas_in_sync(image) => Some(0),
+            _ => None,
+        }
+    }
+
+    /// Whether the counters of the image rule out that any partition is in this condition.
+    pub(crate) fn is_ruled_out_by_counters(self, image: &Image) -> bool {
+        self.count_from_counters(image) == Some(0)
+    }
+}
+
+/// Whether no replica is out of sync, and no reassignment is in progress.
+pub(crate) fn are_all_replicas_in_sync(image: &Image) -> bool {
+    image.counts().under_replicated == 0 && image.reassigning().next().is_none()
+}
+
+/// The conditions of one partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct PartitionConditions(u16);
+
+impl PartitionConditions {
+    /// `min_isr`: min.insync.replicas of the topic.
+    pub(crate) fn new(
+        partition: PartitionView<'_>,
+        min_isr: i32,
+        context: &ConditionContext,
+    ) -> Self {
+        let has_condition = |condition: PartitionCondition| {
+            condition.matches_partition(partition, min_isr, context)
+        };
+        let bits = TABLE.iter().enumerate();
+        Self(bits.fold(0, |mask, (bit, (condition, _))| {
+            mask | u16::from(has_condition(*condition)) << bit
+        }))
+    }
+
+    /// Their names, the worst first.
+    pub(crate) fn names(self) -> impl Iterator<Item = &'static str> {
+        self.indexes().map(|index| TABLE[index].1)
+    }
+
+    fn indexes(self) -> impl Iterator<Item = usize> {
+        (0..TABLE.len()).filter(move |bit| self.0 & 1 << bit != 0)
+    }
+}
+
+/// How many partitions are in each condition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ConditionCounts([usize; TABLE.len()]);
+
+impl ConditionCounts {
+    /// Counts one more partition.
+    pub(crate) fn add(&mut self, conditions: PartitionConditions) {
+        conditions.indexes().for_each(|index| self.0[index] += 1);
+    }
+
+    /// Those that are not zero, by name.
+    pub(crate) fn counts_by_name(&self) -> BTreeMap<&'static str, usize> {
+        let named_counts = NAMES.into_iter().zip(self.0);
+        named_counts.filter(|(_, count)| *count > 0).collect()
+    }
+}
+
+/// What conditions depend on besides a partition and its topic.
+pub(crate) struct ConditionContext {
+    racks: BrokerRacks,
+    uncleanly_elected: PartitionIds,
+}
+
+impl ConditionContext {
+    pub(crate) fn new(image: &Image, uncleanly_elected: PartitionIds) -> Self {
+        Self { racks: BrokerRacks::from_image(image), uncleanly_elected }
+    }
+}
+
+/// The partitions whose unclean elections the health reports. It is known only for the present.
+pub(crate) fn uncleanly_elected(context: &HttpContext, state: &RequestedState) -> PartitionIds {
+    match state.past_state() {
+        Some(_) => PartitionIds::default(),
+        None => context.health.uncleanly_elected_partitions(),
+    }
+}
+
+/// A number for the rack of each broker, if there are several racks.
+struct BrokerRacks(FxHashMap<BrokerId, usize>);
+
+impl BrokerRacks {
+    fn from_image(image: &Image) -> Self {
+        let mut numbers = BTreeMap::new();
+        let racks = image.brokers().filter_map(|broker| {
+            let next_number = numbers.len();
+            Some((broker.id, *numbers.entry(broker.rack.as_deref()?).or_insert(next_number)))
+        });
+        let racks = racks.collect();
+        Self(if numbers.len() > 1 { racks } else { FxHashMap::default() })
+    }
+
+    fn is_single_rack(&self, partition: PartitionView<'_>) -> bool {
+        if self.0.is_empty() {
+            return false;
+        }
+        let [first_replica, other_replicas @ ..] = &*partition.replicas() else { return false };
+        let first_rack = self.0.get(first_replica);
+        first_rack.is_some()
+            && !other_replicas.is_empty()
+            && other_replicas.iter().all(|broker| self.0.get(broker) == first_rack)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn schema_lists_all_condition_names() {
+        let schema: serde_json::Value = serde_json::from_str(SCHEMA).expect("JSON");
+        assert_eq!(schema["enum"], serde_json::json!(NAMES));
+    }
+}

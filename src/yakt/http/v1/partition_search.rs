@@ -1,0 +1,369 @@
+//! Finds the partitions of `GET /v1/partitions`. Where the counters and the index of the image allow it, a page costs
+//! about what it returns.
+
+use super::partition_conditions::{
+    ConditionContext, ConditionCounts, PartitionCondition, PartitionConditions,
+    are_all_replicas_in_sync,
+};
+use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ItemBudget};
+use yakt_core::base::ids::BrokerId;
+use yakt_core::image::{Image, PartitionCursor, PartitionView, TopicView};
+
+/// An index is used if it has at most one in this many partitions. Otherwise reading all of them in order is faster than
+/// looking up and sorting those of the index.
+const INDEX_SHARE_DIVISOR: usize = 8;
+
+/// Which partitions are wanted.
+pub(super) struct PartitionFilter {
+    pub(super) condition: Option<PartitionCondition>,
+    pub(super) broker: Option<(BrokerId, BrokerRole)>,
+    pub(super) topic: Option<String>,
+    pub(super) should_include_counts: bool,
+    pub(super) skip_count: usize,
+    pub(super) limit: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum BrokerRole {
+    Replica,
+    Leader,
+    OutOfSync,
+}
+
+/// One search in one image.
+pub(super) struct PartitionSearch<'a> {
+    pub(super) filter: &'a PartitionFilter,
+    pub(super) image: &'a Image,
+    pub(super) context: ConditionContext,
+    /// `min.insync.replicas` of a topic; `None` if the caller may not describe it.
+    pub(super) min_isr_lookup: &'a dyn Fn(&str) -> Option<i32>,
+    pub(super) can_describe_all: bool,
+    pub(super) budget: &'a ItemBudget,
+}
+
+/// A partition with `min.insync.replicas` of its topic.
+type Candidate<'a> = (PartitionView<'a>, i32);
+
+impl<'a> PartitionSearch<'a> {
+    /// The requested page, ordered by topic and index, and the number of matches on all pages.
+    pub(super) fn find_page(&self) -> (Vec<(PartitionView<'a>, PartitionConditions)>, usize) {
+        let PartitionFilter { skip_count: from, limit, .. } = *self.filter;
+        let counted_total = self.total_from_counters();
+        if let Some(total) = counted_total.filter(|total| *total <= from) {
+            return (Vec::new(), total);
+        }
+        // If the matches are spread evenly, the page ends after this many partitions.
+        let partitions = self.image.counts().partitions;
+        let scan_size = counted_total
+            .map_or(usize::MAX, |total| (from + limit).saturating_mul(partitions / total));
+        let (page, total) = match self.index_size(self.filter.condition) {
+            Some(index_size) if index_size < scan_size => self.page_from_index(),
+            _ => self.page_from_scan(counted_total),
+        };
+        let page = page.into_iter().take_while(|_| self.budget.try_consume(ITEMS_PER_ELEMENT));
+        (page.map(|candidate| (candidate.0, self.conditions(candidate))).collect(), total)
+    }
+
+    /// Counts the conditions of the partitions that match the topic and the broker.
+    pub(super) fn count_conditions(&self) -> ConditionCounts {
+        let mut counts = ConditionCounts::default();
+        let mut count = |candidate: Candidate<'a>| {
+            if self.is_on_broker(candidate.0) {
+                counts.add(self.conditions(candidate));
+            }
+        };
+        if self.index_size(None).is_some() {
+            self.indexed_candidates(None).for_each(count);
+        } else {
+            for (topic, min_isr) in self.visible_topics() {
+                self.topic_partitions(topic).for_each(|partition| count((partition, min_isr)));
+            }
+        }
+        counts
+    }
+
+    /// The number of matches, if the counters of the image have it.
+    fn total_from_counters(&self) -> Option<usize> {
+        let PartitionFilter { condition, broker, .. } = *self.filter;
+        let image = self.image;
+        let in_condition = condition.and_then(|condition| condition.count_from_counters(image));
+        match (condition, broker) {
+            _ if in_condition == Some(0) => Some(0),
+            (_, Some((_, BrokerRole::OutOfSync))) if are_all_replicas_in_sync(image) => Some(0),
+            _ if !self.can_describe_all || self.filter.topic.is_some() => None,
+            (None, None) => Some(image.counts().partitions),
+            (None, Some((id, BrokerRole::Replica))) => Some(image.replica_count(id)),
+            (None, Some((id, BrokerRole::Leader))) => Some(image.leader_count(id)),
+            (Some(_), None) => in_condition,
+            _ => None,
+        }
+    }
+
+    /// The number of [`Self::indexed_candidates`], if there is an index that is worth using.
+    fn index_size(&self, condition: Option<PartitionCondition>) -> Option<usize> {
+        let size = match (condition, self.filter.broker) {
+            _ if self.filter.topic.is_some() => return None,
+            (Some(PartitionCondition::Reassigning), _) => self.image.reassigning().count(),
+            (_, Some((id, _))) => self.image.replica_count(id),
+            _ => return None,
+        };
+        Some(size).filter(|size| *size <= self.image.counts().partitions / INDEX_SHARE_DIVISOR)
+    }
+
+    /// The visible partitions that are being reassigned, or else those of the broker, in no defined order.
+    fn indexed_candidates(
+        &self,
+        condition: Option<PartitionCondition>,
+    ) -> impl Iterator<Item = Candidate<'a>> {
+        let image = self.image;
+        let broker =
+            self.filter.broker.filter(|_| condition != Some(PartitionCondition::Reassigning));
+        let partitions: Box<dyn Iterator<Item = PartitionView<'a>> + 'a> = match broker {
+            Some((id, _)) => Box::new(image.partitions_on_broker(id, PartitionCursor::default())),
+            None => Box::new(image.reassigning()),
+        };
+        // The partitions of a topic mostly follow each other.
+        let mut last_topic: Option<(&str, Option<i32>)> = None;
+        partitions.take_while(|_| self.budget.try_consume(1)).filter_map(move |partition| {
+            let name = partition.topic_name();
+            let topic = last_topic.filter(|(last_name, _)| *last_name == name);
+            let topic = topic.unwrap_or_else(|| (name, (self.min_isr_lookup)(name)));
+            Some((partition, last_topic.insert(topic).1?))
+        })
+    }
+
+    fn page_from_index(&self) -> (Vec<Candidate<'a>>, usize) {
+        let candidates = self.indexed_candidates(self.filter.condition);
+        let mut matching_partitions: Vec<_> =
+            candidates.filter(|candidate| self.matches(*candidate)).collect();
+        let total = matching_partitions.len();
+        if self.budget.try_consume(total) {
+            matching_partitions
+                .sort_by_cached_key(|(partition, _)| (partition.topic_name(), partition.index()));
+        }
+        (
+            matching_partitions
+                .into_iter()
+                .skip(self.filter.skip_count)
+                .take(self.filter.limit)
+                .collect(),
+            total,
+        )
+    }
+
+    /// Reads the topics in order: up to the end of the page if the total is known, else all of them.
+    fn page_from_scan(&self, counted_total: Option<usize>) -> (Vec<Candidate<'a>>, usize) {
+        let PartitionFilter { condition, broker, skip_count: from, limit, .. } = *self.filter;
+        let end = (from + limit).min(counted_total.unwrap_or(usize::MAX));
+        let mut page = Vec::new();
+        let mut position = 0;
+        for (topic, min_isr) in self.visible_topics() {
+            let candidates = self.topic_partitions(topic).map(|partition| (partition, min_isr));
+            if condition.is_none() && broker.is_none() {
+                // All its partitions match, so those outside of the page need not be read.
+                let skip_count = from.saturating_sub(position);
+                if skip_count < topic.partition_count() {
+                    page.extend(candidates.take(end.saturating_sub(position)).skip(skip_count));
+                }
+                position += topic.partition_count();
+            } else {
+                for candidate in candidates.filter(|candidate| self.matches(*candidate)) {
+                    if (from..end).contains(&position) {
+                        page.push(candidate);
+                    }
+                    position += 1;
+                    if counted_total.is_some() && position >= end {
+                        break;
+                    }
+                }
+            }
+            if counted_total.is_some() && position >= end {
+                break;
+            }
+        }
+        (page, counted_total.unwrap_or(position))
+    }
+
+    /// The requested topics that the caller may describe, with their `min.insync.replicas`.
+    fn visible_topics(&self) -> impl Iterator<Item = (TopicView<'a>, i32)> {
+        let (single, all_topics) = match &self.filter.topic {
+            Some(name) => (self.image.topic_by_name(name), None),
+            None => (None, Some(self.image.topics())),
+        };
+        let topics = single.into_iter().chain(all_topics.into_iter().flatten());
+        let topics = topics.take_while(|_| self.budget.try_consume(1));
+        topics.filter_map(|topic| Some((topic, (self.min_isr_lookup)(topic.name())?)))
+    }
+
+    fn topic_partitions(&self, topic: TopicView<'a>) -> impl Iterator<Item = PartitionView<'a>> {
+        topic.partitions().take_while(|_| self.budget.try_consume(1))
+    }
+
+    fn conditions(&self, (partition, min_isr): Candidate<'_>) -> PartitionConditions {
+        PartitionConditions::new(partition, min_isr, &self.context)
+    }
+
+    fn matches(&self, (partition, min_isr): Candidate<'_>) -> bool {
+        let holds = |condition: PartitionCondition| {
+            condition.matches_partition(partition, min_isr, &self.context)
+        };
+        self.is_on_broker(partition) && self.filter.condition.is_none_or(holds)
+    }
+
+    fn is_on_broker(&self, partition: PartitionView<'_>) -> bool {
+        let Some((broker, role)) = self.filter.broker else { return true };
+        match role {
+            BrokerRole::Leader => partition.leader() == Some(broker),
+            BrokerRole::Replica => partition.replicas().contains(&broker),
+            BrokerRole::OutOfSync => {
+                partition.replicas().contains(&broker) && !partition.is_in_sync(broker)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::BrokerRole::{Leader, OutOfSync, Replica};
+    use super::PartitionCondition::{Reassigning, UnderMinIsr, UnderReplicated};
+    use super::*;
+    use crate::http::v1::partition_conditions::NAMES;
+    use yakt_core::base::ids::{Stamp, Uuid};
+    use yakt_core::records::{PartitionRecord, Record, TopicRecord};
+
+    const BROKERS: i32 = 40;
+
+    /// Topics of 10 partitions, not created in the order of their names. `has_problems`: some partitions are offline, out
+    /// of sync or being reassigned.
+    fn cluster_image(topics: i32, has_problems: bool) -> Image {
+        let mut image = Image::default();
+        let mut apply_record = |record: Record| {
+            let stamp = Stamp { offset: image.end_offset(), time: 0 };
+            image.apply(&record, stamp).unwrap();
+        };
+        for topic in 0..topics {
+            let topic_id = Uuid::from_u128(1_000 + topic as u128);
+            let name = format!("t{:05}", topic * 7 % topics);
+            apply_record(Record::Topic(TopicRecord { name, topic_id }));
+            for partition_id in 0..10 {
+                let number = topic * 10 + partition_id;
+                let has_problem = |divisor| has_problems && number % divisor == 0;
+                let replicas: Vec<_> = (0..3)
+                    .map(|replica_index| BrokerId((number + replica_index) % BROKERS))
+                    .collect();
+                apply_record(Record::Partition(PartitionRecord {
+                    topic_id,
+                    partition_id,
+                    leader: if has_problem(17) { BrokerId(-1) } else { replicas[0] },
+                    isr: replicas[..if has_problem(7) { 1 } else { 3 }].to_vec(),
+                    adding_replicas: replicas[if has_problem(49) { 2 } else { 3 }..].to_vec(),
+                    replicas,
+                    ..PartitionRecord::default()
+                }));
+            }
+        }
+        image
+    }
+
+    fn partition_filter(
+        condition: Option<PartitionCondition>,
+        broker: Option<(i32, BrokerRole)>,
+        skip_count: usize,
+    ) -> PartitionFilter {
+        let broker = broker.map(|(id, role)| (BrokerId(id), role));
+        PartitionFilter {
+            condition,
+            broker,
+            topic: None,
+            should_include_counts: false,
+            skip_count,
+            limit: 13,
+        }
+    }
+
+    fn partition_search<'a>(
+        image: &'a Image,
+        filter: &'a PartitionFilter,
+        sees_all_topics: bool,
+        budget: &'a ItemBudget,
+    ) -> PartitionSearch<'a> {
+        let min_isr_lookup: &dyn Fn(&str) -> Option<i32> = match sees_all_topics {
+            true => &|_| Some(2),
+            false => &|topic| (!topic.ends_with('3')).then_some(2),
+        };
+        let context = ConditionContext::new(image, Default::default());
+        PartitionSearch {
+            filter,
+            image,
+            context,
+            min_isr_lookup,
+            can_describe_all: sees_all_topics,
+            budget,
+        }
+    }
+
+    fn assert_equals_full_scan(search: &PartitionSearch<'_>) {
+        let PartitionFilter { condition, broker, skip_count: from, limit, .. } = *search.filter;
+        let topics = search.image.topics();
+        let visible_topics = topics.filter(|topic| (search.min_isr_lookup)(topic.name()).is_some());
+        let on_broker: Vec<_> = visible_topics
+            .flat_map(TopicView::partitions)
+            .filter(|partition| search.is_on_broker(*partition))
+            .collect();
+        let key = |partition: &PartitionView<'_>| (partition.topic_id(), partition.index());
+        let matching_partitions =
+            on_broker.iter().filter(|partition| search.matches((**partition, 2)));
+        let expected: Vec<_> =
+            matching_partitions.clone().skip(from).take(limit).map(key).collect();
+        let (page, total) = search.find_page();
+        let page: Vec<_> = page.iter().map(|(partition, _)| key(partition)).collect();
+        assert_eq!(
+            (page, total),
+            (expected, matching_partitions.count()),
+            "{condition:?} {broker:?} {from}"
+        );
+        if condition.is_none() {
+            let mut counts = ConditionCounts::default();
+            on_broker.iter().for_each(|partition| counts.add(search.conditions((*partition, 2))));
+            assert_eq!(search.count_conditions(), counts, "{broker:?}");
+        }
+    }
+
+    #[test]
+    fn indexed_partition_search_matches_full_scan() {
+        let budget = ItemBudget::new(usize::MAX);
+        let brokers = [(1, Replica), (1, Leader), (1, OutOfSync), (BROKERS, Replica)];
+        for image in [cluster_image(60, false), cluster_image(60, true)] {
+            for condition in NAMES.map(PartitionCondition::from_name).into_iter().chain([None]) {
+                for broker in brokers.map(Some).into_iter().chain([None]) {
+                    for from in [0, 8, 40, 595, 600] {
+                        let filter = partition_filter(condition, broker, from);
+                        assert_equals_full_scan(&partition_search(&image, &filter, true, &budget));
+                        assert_equals_full_scan(&partition_search(&image, &filter, false, &budget));
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn paged_partition_search_avoids_full_scan() {
+        let (healthy_image, unhealthy_image) =
+            (cluster_image(2_000, false), cluster_image(2_000, true));
+        for (image, condition, broker, items_max) in [
+            (&healthy_image, None, None, 100),
+            (&healthy_image, None, Some((1, Replica)), 1_000),
+            (&healthy_image, None, Some((1, Leader)), 1_000),
+            (&healthy_image, None, Some((1, OutOfSync)), 0),
+            (&healthy_image, Some(UnderMinIsr), None, 0),
+            (&unhealthy_image, Some(UnderReplicated), None, 300),
+            (&unhealthy_image, Some(Reassigning), None, 1_000),
+            (&unhealthy_image, Some(UnderMinIsr), Some((1, Replica)), 2_000),
+        ] {
+            let budget = ItemBudget::new(items_max);
+            partition_search(image, &partition_filter(condition, broker, 0), true, &budget)
+                .find_page();
+            assert!(!budget.is_exceeded(), "{condition:?} {broker:?}");
+        }
+    }
+}
