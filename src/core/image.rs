@@ -99,9 +99,9 @@ use topics::TopicsImage;
 /// Records change an image, and a clone keeps the state that it was made from:
 ///
 /// ```
-/// use yakt::base::ids::{Stamp, Uuid};
-/// use yakt::image::Image;
-/// use yakt::records::{Record, RemoveTopicRecord, TopicRecord};
+/// use yakt_core::base::ids::{Stamp, Uuid};
+/// use yakt_core::image::Image;
+/// use yakt_core::records::{Record, RemoveTopicRecord, TopicRecord};
 ///
 /// let topic_id = Uuid::from_u128(42);
 /// let mut image = Image::default();
@@ -115,7 +115,7 @@ use topics::TopicsImage;
 /// assert_eq!(image.end_offset(), 2);
 /// assert!(image.topic_by_name("orders").is_none());
 /// assert_eq!(before.topic_by_name("orders").map(|topic| topic.id()), Some(topic_id));
-/// # Ok::<(), yakt::image::ApplyError>(())
+/// # Ok::<(), yakt_core::image::ApplyError>(())
 /// ```
 #[derive(Clone, Default)]
 pub struct Image {

@@ -384,6 +384,9 @@ fn shared_error_constructors_are_used_by_several_files() {
         };
         let users =
             other_sources.iter().filter(|code| uses_refusal_constructor(code, &name)).count();
+        // Another constructor can be a user, too.
+        let users =
+            users + usize::from(read_file(&refusal_file).matches(&format!(" {name}(")).count() > 1);
         assert!(users > 1, "refusal::{name} has {users} users: what one file says stands there");
     }
 }

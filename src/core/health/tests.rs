@@ -170,7 +170,7 @@ fn failed_log_dir_is_named_by_id_or_path() {
 #[test]
 fn only_blocked_reassignments_are_reported_as_health_problem() {
     let health_for_state = |state| {
-        let (cluster, operations) = (healthy_cluster(), [OperationKind::Decommission]);
+        let (cluster, operations) = (TestCluster::new(), [OperationKind::Decommission]);
         let report = MovesReport { state, partitions_left: 2, ..MovesReport::default() };
         let evidence = HealthEvidence {
             moves: Some((&report, &operations)),

@@ -46,6 +46,7 @@ pub struct TestCluster {
 
 impl TestCluster {
     /// A cluster of metadata.version 30 with every feature at its default.
+    #[expect(clippy::new_without_default, reason = "tests name it, and nothing derives it")]
     pub fn new() -> Self {
         Self::at_version(features::METADATA_VERSION_DEFAULT)
     }

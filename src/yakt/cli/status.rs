@@ -373,6 +373,7 @@ mod tests {
         status.brokers[1].1 = true;
         (status.leaderless, status.under_replicated) = (1, 6);
         status.versions.clear();
+        status.health = HealthAssessment::without_leader();
         expect_test::expect![[r#"
             Cluster     abc
             Quorum      node 1 leads in epoch 3; 1 of 3 voters are up to date
@@ -381,11 +382,11 @@ mod tests {
                         3  c3:9093  no fetch received by this leader
             Brokers     1 of 2 are alive; fenced: 102
             Partitions  12 in 2 topics; 1 without a leader, 6 with replicas out of sync
-            Cluster is healthy."#]]
-        .assert_eq(&format_status(&status, &[], false));
+        "#]]
+        .assert_eq(format_status(&status, &[], false).split("Problems").next().unwrap());
         let json: serde_json::Value =
             serde_json::from_str(&format_json(&status, &[]).unwrap()).unwrap();
-        assert_eq!((&json["status"], &json["quorum"]["leader"]), (&json!("healthy"), &json!(1)));
+        assert_eq!((&json["status"], &json["quorum"]["leader"]), (&json!("critical"), &json!(1)));
 
         let leaderless_status =
             ClusterStatus::default().with_health(HealthAssessment::without_leader());

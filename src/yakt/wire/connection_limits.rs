@@ -454,7 +454,7 @@ mod tests {
         permits.push(registry.admit(true).unwrap());
         assert_eq!(pending_commands(&permits)[2], EVICTED);
         permits.truncate(0);
-        assert!(registry.is_empty());
+        assert_eq!(registry.len(), 0);
         assert_eq!(registry.lock_table().counts_by_class, [0; 3]);
     }
 

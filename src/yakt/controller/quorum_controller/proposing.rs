@@ -18,7 +18,6 @@ impl ActiveController<'_> {
         origin: &RecordOrigin,
     ) -> Result<(), Refusal> {
         let has_demotion = records.iter().any(is_demotion_record);
-        let records: Vec<_> = records.into_iter().map(Record::from).collect();
         self.add_to_batch(&records, sessionless_brokers, origin)?;
         if has_demotion {
             self.leader

@@ -86,7 +86,7 @@ pub(crate) async fn get_demotion(
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
 ) -> DemotionReply {
     let request = maintenance_request(parse_ids(&ids)?, MaintenanceAction::Show);
-    context.send_operation(Demote(request.into()), &client).await
+    context.send_operation(Demote(request), &client).await
 }
 
 /// `POST` and `DELETE /v1/brokers/{id}/demote`.

@@ -108,7 +108,7 @@ pub(super) fn verify_message(
         return Err(LoginRejection::authzid_mismatch(&user));
     }
     let is_same_user =
-        signing_keys.own_claims().is_some_and(|claims| user_name(&oauth, &claims) == Some(&user));
+        signing_keys.own_claims().is_some_and(|claims| user_name(oauth, &claims) == Some(&user));
     let role = if is_same_user { LoginRole::SameUser } else { LoginRole::User };
     Ok(VerifiedProof { expiry_ms: Some(expiry_ms), ..VerifiedProof::for_user(&user, role) })
 }
@@ -156,9 +156,9 @@ impl Claims {
                 return Err(format!("has no text in {name}"));
             }
         }
-        check_issuer_and_audience(&config, claims)?;
-        check_scope(&config, claims)?;
-        let user = user_name(&config, claims);
+        check_issuer_and_audience(config, claims)?;
+        check_scope(config, claims)?;
+        let user = user_name(config, claims);
         let user =
             user.ok_or_else(|| format!("has no user in its claim {}", config.sub_claim_name))?;
         Ok(Self { user: user.to_owned(), expiry_ms })
