@@ -25,12 +25,15 @@ fn assert_quorum_is_refused(old_program: &Path) {
         upgraded.wait_for_log(&format!("refused controller {id}: it runs a release before 0.4.0"));
     }
     [&first, &second].into_iter().for_each(Node::wait_until_ready);
-    let response =
-        first.http_request("POST", "/create_topic", &json!({"topic_name": "later"}).to_string());
+    let response = first.http_request(
+        "POST",
+        "/create_topic",
+        &json!({"name": "TopicRecord", "fields": {"name": "later"}}).to_string(),
+    );
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     second.wait_for_response_text("/v1/topics", "later");
     assert!(!upgraded.http_get("/v1/topics").contains("later"));
-    assert!(upgraded.http_get("/readyz").starts_with("HTTP/1.1 503"));
+    assert!(upgraded.http_request("GET", "/readyz", "").starts_with("HTTP/1.1 503"));
     assert!(upgraded.stop().contains(REMEDY));
 
     let doctor = yakt_command(roots[2].path(), &["doctor", "node.properties"]).output().unwrap();

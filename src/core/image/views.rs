@@ -1,5 +1,7 @@
 //! Read access to topics and partitions for other modules: small values that borrow the image and hide the
 //! packed rows.
+//!
+//! The accessors are `#[inline]`, because loops of the other crate call them for each partition.
 
 use std::fmt;
 use std::ops::Deref;
@@ -21,37 +23,46 @@ pub struct TopicView<'a> {
 }
 
 impl<'a> TopicView<'a> {
+    #[inline]
     pub(super) fn from_slot(image: &'a Image, slot: u32) -> Option<Self> {
         Some(Self { image, slot, row: image.topics.get(slot)? })
     }
     /// Its id.
+    #[inline]
     pub fn id(self) -> TopicId {
         self.row.id
     }
     /// Its name.
+    #[inline]
     pub fn name(self) -> &'a str {
         self.image.topics.name(self.slot)
     }
     /// When it was created. Its partitions have stamps of their own.
+    #[inline]
     pub fn stamp(self) -> Stamp {
         self.image.stamp_at_offset(self.row.last_change_offset)
     }
+    #[inline]
     pub(super) fn last_change_offset(self) -> Offset {
         self.row.last_change_offset
     }
     /// Number of partitions. Their indexes may have gaps.
+    #[inline]
     pub fn partition_count(self) -> usize {
         self.row.partition_count as usize
     }
     /// The next index: the highest one plus one.
+    #[inline]
     pub fn next_partition_index(self) -> PartitionIndex {
         self.image.topics.next_partition_index(self.slot)
     }
     /// The partition with this index.
+    #[inline]
     pub fn partition(self, index: PartitionIndex) -> Option<PartitionView<'a>> {
         PartitionView::from_slot(self.image, self.image.topics.partition_slot(self.slot, index)?)
     }
     /// All partitions, in the order of their indexes.
+    #[inline]
     pub fn partitions(self) -> impl Iterator<Item = PartitionView<'a>> + use<'a> {
         let image = self.image;
         image
@@ -78,6 +89,7 @@ impl<'a> TopicView<'a> {
         Ok(())
     }
     /// Works like `partitions`, but from this index on, without reading the earlier ones.
+    #[inline]
     pub fn partitions_from(
         self,
         index: PartitionIndex,
@@ -102,6 +114,7 @@ pub struct PartitionView<'a> {
 }
 
 impl<'a> PartitionView<'a> {
+    #[inline]
     pub(super) fn from_slot(image: &'a Image, slot: u32) -> Option<Self> {
         Some(Self::from_row(image, slot, image.topics.partitions.get(slot)?))
     }
@@ -117,27 +130,33 @@ impl<'a> PartitionView<'a> {
         (!self.row.is_wide()).then_some(NumberedPartition(self.row))
     }
     /// The image that it is part of.
+    #[inline]
     pub fn image(self) -> &'a Image {
         self.image
     }
     /// Its topic.
+    #[inline]
     pub fn topic(self) -> TopicView<'a> {
         TopicView::from_slot(self.image, self.row.topic_slot)
             .expect("a partition goes together with its topic")
     }
     /// Id of its topic.
+    #[inline]
     pub fn topic_id(self) -> TopicId {
         self.topic().id()
     }
     /// Name of its topic.
+    #[inline]
     pub fn topic_name(self) -> &'a str {
         self.image.topics.name(self.row.topic_slot)
     }
     /// Its number within the topic.
+    #[inline]
     pub fn index(self) -> PartitionIndex {
         self.row.index
     }
     /// When it changed last.
+    #[inline]
     pub fn stamp(self) -> Stamp {
         self.image.stamp_at_offset(self.row.last_change_offset)
     }
@@ -145,10 +164,12 @@ impl<'a> PartitionView<'a> {
         self.row.last_change_offset
     }
     /// The cursor after this partition, to continue an iteration.
+    #[inline]
     pub fn next(self) -> PartitionCursor {
         PartitionCursor(self.slot + 1)
     }
     /// Replicas, the preferred leader first.
+    #[inline]
     pub fn replicas(self) -> Brokers<'a> {
         match self.wide_partition {
             Some(wide) => IdList::Wide(&wide.replicas),
@@ -156,6 +177,7 @@ impl<'a> PartitionView<'a> {
         }
     }
     /// The log directory of each replica, in the order of the replicas.
+    #[inline]
     pub fn directories(self) -> Directories<'a> {
         match self.wide_partition {
             Some(wide) => IdList::Wide(&wide.directories),
@@ -163,10 +185,12 @@ impl<'a> PartitionView<'a> {
         }
     }
     /// The in-sync replicas.
+    #[inline]
     pub fn isr(self) -> Brokers<'a> {
         self.broker_list(self.row.isr, |wide| &wide.isr)
     }
     /// Whether this broker is in the ISR. Faster than unpacking the list.
+    #[inline]
     pub fn is_in_sync(self, broker: BrokerId) -> bool {
         match self.wide_partition {
             Some(wide) => wide.isr.contains(&broker),
@@ -176,39 +200,48 @@ impl<'a> PartitionView<'a> {
         }
     }
     /// The eligible leader replicas: outside the ISR, but may be elected without data loss.
+    #[inline]
     pub fn elr(self) -> Brokers<'a> {
         self.broker_list(self.row.elr, |wide| &wide.elr)
     }
     /// Former eligible leader replicas whose data may be incomplete, for example after an unclean shutdown.
+    #[inline]
     pub fn last_known_elr(self) -> Brokers<'a> {
         self.broker_list(self.row.last_known_elr, |wide| &wide.last_known_elr)
     }
     /// Replicas that a reassignment adds.
+    #[inline]
     pub fn adding(self) -> &'a [BrokerId] {
         self.wide_partition.map_or(&[], |wide| &wide.adding)
     }
     /// Replicas that a reassignment will remove.
+    #[inline]
     pub fn removing(self) -> &'a [BrokerId] {
         self.wide_partition.map_or(&[], |wide| &wide.removing)
     }
     /// Whether replicas are out of sync that no reassignment adds (`Partition.isUnderReplicated`, 4.3.1).
+    #[inline]
     pub fn is_under_replicated(self) -> bool {
         self.isr_count() < self.replica_count().saturating_sub(self.adding().len())
     }
     /// Number of replicas. Faster than unpacking the list.
+    #[inline]
     pub fn replica_count(self) -> usize {
         self.wide_partition
             .map_or_else(|| self.row.replica_numbers().len(), |wide| wide.replicas.len())
     }
     /// Number of in-sync replicas. Faster than unpacking the list.
+    #[inline]
     pub fn isr_count(self) -> usize {
         self.wide_partition.map_or_else(|| self.row.isr.iter().count(), |wide| wide.isr.len())
     }
     /// Whether a reassignment is in progress.
+    #[inline]
     pub fn is_reassigning(self) -> bool {
         self.wide_partition.is_some_and(Partition::is_reassigning)
     }
     /// The leader, if any.
+    #[inline]
     pub fn leader(self) -> Option<BrokerId> {
         match self.wide_partition {
             Some(wide) => wide.leader,
@@ -216,18 +249,22 @@ impl<'a> PartitionView<'a> {
         }
     }
     /// The replica that should lead: the first one.
+    #[inline]
     pub fn preferred_leader(self) -> Option<BrokerId> {
         self.replicas().first().copied()
     }
     /// Increases with each change of leader.
+    #[inline]
     pub fn leader_epoch(self) -> Epoch {
         self.row.leader_epoch
     }
     /// Increases with each change of the partition.
+    #[inline]
     pub fn partition_epoch(self) -> i32 {
         self.row.partition_epoch
     }
     /// The leader was elected uncleanly and has not finished its recovery yet.
+    #[inline]
     pub fn recovering(self) -> bool {
         self.row.flags & RECOVERING != 0
     }
@@ -244,14 +281,17 @@ impl<'a> PartitionView<'a> {
         unpack_result.expect("the view was made from a row that is there");
     }
 
+    #[inline]
     fn replica_position(self, broker: BrokerId) -> Option<u8> {
         self.row.replica_position(self.partition_table().number_of_broker(broker)?)
     }
 
+    #[inline]
     fn partition_table(self) -> &'a PartitionTable {
         &self.image.topics.partitions
     }
 
+    #[inline]
     fn broker_list(
         self,
         packed_positions: ReplicaPositions,
