@@ -1,20 +1,19 @@
 //! Partition moves that the controller plans itself: `yakt decommission`, `yakt rebalance` and `yakt replication-factor`.
 //!
-//! The metadata log holds the [`intent`] and Kafka's own reassignments, never a plan. The active controller plans
+//! The metadata log holds the request (`rules/stored_state/move_intent.rs`) and Kafka's own reassignments, never a plan. The active controller plans
 //! from the current state, starts a few reassignments at a time, and plans again when the state requires it. Planning
 //! reads a published image on another thread. Only a [`round`] is decided by the controller, which checks each of its
 //! moves again.
 //!
 //! | file | contents |
 //! |---|---|
-//! | [`intent`] | what the operator has requested, as keys of the stored state |
 //! | [`sizes`] | sizes of replicas and free space, as brokers reported them |
 //! | [`planner`] [`planned_move`] `model` | which replica moves where |
 //! | `balance` `balance_topics` `balance_leaders` `unevenness` | the goals of a rebalance, and why one is missed |
 //! | `replication_factor` | which replicas are added or removed |
 //! | `rack_spread` | which moves make the failure of a rack worse |
 //! | [`scheduler`] `wait_reasons` `stalled_copies` `refused_copies` | which moves start next, and why others wait |
-//! | [`round`] [`throttles`] | the records that start moves, and set and remove their throttles |
+//! | [`round`] | the records that start moves; `rules/stored_state/move_throttles.rs` has their throttles |
 //! | [`other_tools`] | reassignments and cancellations of Kafka's tools |
 //! | [`report`] `progress` `notes` | what commands, HTTP and metrics show |
 //! | [`summary`] | the result of the last operation |

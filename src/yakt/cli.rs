@@ -562,7 +562,6 @@ mod tests {
             "accept-loss -c a",
             "accept-loss",
             "let-go -c a --confirm b",
-            "let-go -c a --confirm b",
             "run",
         ] {
             let command_line = format!("yakt {args}");

@@ -1,5 +1,5 @@
-//! Time and random numbers. Other modules get both from here, and never from the operating system (`clippy.toml`
-//! enforces it).
+//! The types of time and random numbers. This crate gets both as arguments, and the crate `yakt` takes
+//! them from its module `system` (`clippy.toml` enforces it).
 
 pub mod log_rate_limit;
 

@@ -44,7 +44,7 @@ pub struct NodeReport {
     /// Whether it has answered the Fetch of a registered broker since its last report. Brokers send those to a follower while they look for the leader.
     #[serde(default)]
     pub has_answered_fetch: bool,
-    /// These brokers. Releases before 0.4.0 send none.
+    /// These brokers.
     #[serde(default)]
     pub searching_brokers: Vec<i32>,
     /// The brokers that fetch from it with the id of another cluster, with that id. They may never find the leader.

@@ -7,7 +7,7 @@
 //! |---|---|
 //! | [`broker_reliability`] | whether a broker can be counted on |
 //! | [`protected_replicas`] | the same condition for the removal of a protected topic's replica |
-//! | [`demotions`] | the demoted brokers, as cluster-wide broker configurations |
+//! | [`demotions`] | the demoted brokers, as keys of the stored state |
 //! | [`leader_transfer`] | the task that moves leadership off demoted brokers, and back after a cancellation |
 //! | [`stop_check`] `stop_effect` `min_isr_lookup` | whether nodes can be stopped |
 //! | [`demotion_report`] | what commands and HTTP show of a demotion |

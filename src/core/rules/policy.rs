@@ -1,7 +1,7 @@
 //! Topic policies: rules for names, sizes and configurations of topics, and protection against deletion. They do the
 //! work of Kafka's `CreateTopicPolicy` and `AlterConfigPolicy` classes.
 //!
-//! Rules are keys of the stored state (`stored_features`).
+//! Rules are keys of the stored state (`rules/stored_state.rs`).
 //!
 //! | key | value |
 //! |---|---|

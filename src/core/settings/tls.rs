@@ -1,4 +1,4 @@
-//! Kafka's `ssl.*` keys for one listener. The module `tls` reads the files.
+//! Kafka's `ssl.*` keys for one listener. `security/tls.rs` reads the files.
 
 pub mod principal_mapping;
 

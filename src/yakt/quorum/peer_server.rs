@@ -104,7 +104,7 @@ impl PeerServer {
         // With these two requests a refused controller learns about it, and learns when it is over.
         let is_status_request = matches!(key, peer_messages::HELLO | peer_messages::FORMATS);
         let is_refused = self.identities.divergence().has_diverged(header.from)
-            || self.identities.old_releases().contains(header.from.node_id);
+            || self.identities.old_releases().check(header.from.node_id).is_err();
         ensure!(is_status_request || !is_refused, REFUSED);
         if self.identities.membership().member_directory(header.from.node_id)
             == Some(header.from.directory_id)

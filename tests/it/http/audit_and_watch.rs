@@ -80,15 +80,9 @@ async fn audit_lists_changes_and_authors_newest_first() {
     assert_eq!(change_texts(&get("action=topic&from=-1h&to=2100-01-01T00:00:00Z").await).len(), 3);
     assert!(change_texts(&get("action=topic&to=-1h").await).is_empty());
 
-    for bad_query in [
-        "from=soon",
-        "to=05/12/2026",
-        "limit=0",
-        "limit=1001",
-        "order=up",
-        "routine=1",
-        "routine=1",
-    ] {
+    for bad_query in
+        ["from=soon", "to=05/12/2026", "limit=0", "limit=1001", "order=up", "routine=1"]
+    {
         assert_eq!(client.get(&format!("/v1/audit?{bad_query}")).await.status, 400, "{bad_query}");
     }
 }

@@ -119,7 +119,6 @@ async fn long_lists_are_paginated() {
         (&unhealthy_page["partitions"], &unhealthy_page["next"]),
         (&json!([]), &json!(null))
     );
-    assert_eq!(client.get("/v1/topics/a?unhealthy=true").await.json(), unhealthy_page);
     assert_eq!(client.get("/v1/topics/a?unhealthy=yes").await.status, 400);
     let full_topic = client.get("/v1/topics/a").await.json();
     assert_eq!(full_topic["partitions"].as_array().map(Vec::len), Some(3));

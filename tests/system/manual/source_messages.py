@@ -9,7 +9,7 @@ FORMAT = re.compile(r"\b(format)!\(")
 LITERAL = re.compile(r'"((?:[^"\\]|\\.)*)"', re.DOTALL)
 PLACEHOLDER = re.compile(r"\{[^{}]*\}")
 # Every sentence that these files make is logged as a warning.
-ALL_ARE_WARNINGS = ("settings/startup_notes.rs",)
+ALL_ARE_WARNINGS = ("core/settings/startup_notes.rs",)
 
 
 def messages() -> dict[str, str]:
@@ -32,6 +32,7 @@ def all_texts() -> str:
 
 def sources() -> dict[str, str]:
     """The source without its tests, by file."""
+    assert all((SOURCE / name).exists() for name in ALL_ARE_WARNINGS)
     found: dict[str, str] = {}
     for file in sorted(SOURCE.rglob("*.rs")):
         name = file.relative_to(SOURCE)

@@ -33,7 +33,6 @@ const PARTITIONS_PER_REQUEST_MAX: usize = 5_000;
 
 /// A partition whose log a broker is asked for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LogQuery {
     /// Its topic.
     pub topic_id: TopicId,

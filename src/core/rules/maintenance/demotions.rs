@@ -1,4 +1,4 @@
-//! The demoted brokers, as keys of the stored state (`stored_features`).
+//! The demoted brokers, as keys of the stored state (`rules/stored_state.rs`).
 //!
 //! | value of `yakt.demoted.ID` | meaning |
 //! |---|---|

@@ -137,7 +137,7 @@ impl StopReport {
 }
 
 impl StopCheck<'_> {
-    /// The result. It reads all partitions of the brokers. The argument has the causes for which the unresponsive brokers count as stopped.
+    /// The result. It reads all partitions of the brokers. `doubts` has the causes for which the unresponsive brokers count as stopped.
     pub fn report(&self, view: &ReadContext<'_>, doubts: &BrokerDoubts) -> StopReport {
         let nodes = self.nodes.iter().copied();
         let brokers: Vec<_> = nodes.clone().filter(|id| is_broker(view.image, *id)).collect();

@@ -1,4 +1,4 @@
-//! What the operator has requested, as keys of the stored state (`stored_features`).
+//! What the operator has requested, as keys of the stored state (`rules/stored_state.rs`).
 //!
 //! | key | value |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! The lines of the status about its problems: short with one list of steps, or with all health.
+//! The lines of the status about its problems: short with one list of steps, or with all details.
 //!
 //! All text is escaped, because it can come from any release.
 

@@ -21,7 +21,7 @@ use crate::quorum::peers::connect::PeerMismatch;
 use crate::quorum::peers::hard_states::HardStateMessage;
 use crate::quorum::peers::peer_connection::PeerConnection;
 use crate::quorum::peers::peer_identities::PeerIdentities;
-use crate::quorum::peers::{connect, hello, old_releases};
+use crate::quorum::peers::{connect, hello};
 use yakt_core::base::ids::VotingStatus;
 use yakt_core::observations::quorum_observation::PeerContact;
 
@@ -124,13 +124,12 @@ pub(crate) async fn request_formats(
         let Some(status) = StatusMessage::decode(&mut input)? else {
             return Err(identities.old_releases().refuse(id));
         };
-        if status.standing.is_none() && !connection.has_accepted_release {
-            if old_releases::reports_old_release(connection, id).await? {
-                return Err(identities.old_releases().refuse(id));
-            }
-            connection.has_accepted_release = true;
+        let has_standing = status.standing.is_some();
+        let is_agreed = on_status(identities, log, identity, status, Some(round_trip));
+        if !has_standing {
+            identities.old_releases().ask(connection, id).await?;
         }
-        if on_status(identities, log, identity, status, Some(round_trip)) {
+        if is_agreed {
             break;
         }
     }
@@ -183,8 +182,9 @@ pub(crate) fn on_status(
     StatusMessage { message, report, comparison, standing }: StatusMessage,
     round_trip: Option<Duration>,
 ) -> bool {
-    // The sender of a request without a standing may run 0.3.0. This node's own request finds out.
-    let is_release_accepted = standing.is_some() || round_trip.is_some();
+    if identities.old_releases().on_status(from.node_id, standing.is_some()) {
+        identities.exchange_signal().notify_one();
+    }
     if message.watermark().is_some() {
         identities.note(MemberEvent::LogSeenAt(from.node_id));
     }
@@ -213,10 +213,7 @@ pub(crate) fn on_status(
     } else {
         on_peer_hard_state(identities, log, from, &message, &report)
     };
-    if is_release_accepted {
-        identities.old_releases().accept(from.node_id);
-        identities.hard_states().note_informant(from.node_id);
-    }
+    identities.hard_states().note_informant(from.node_id);
     // A node that only has the id of a member says nothing about that member, and the link to a non-member sets no time limit.
     if identities.membership().accepts_directory(from) {
         if let Some(time) =

@@ -18,7 +18,6 @@ use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages::{self, PeerStatus};
 use crate::quorum::log::quorum_state::HardState;
 use crate::quorum::openraft_types::{Member, TypeConfig};
-use crate::system::build_info::TOO_OLD;
 use crate::system::environment::spawn;
 
 /// One connection to one peer, for one purpose.
@@ -73,8 +72,7 @@ impl PeerClient {
             !identities.divergence().is_node_diverged(id, directory),
             "its metadata log has diverged from this node's"
         );
-        ensure!(!identities.old_releases().contains(id), "it {TOO_OLD}");
-        Ok(())
+        identities.old_releases().check(id)
     }
 
     /// Takes the open connection or one from the pool, or opens one. Opening continues if the caller is dropped, and the pool
