@@ -26,7 +26,13 @@ jobs:
           fetch-depth: 0
       - name: Let git read the checkout, which belongs to another user than the container's
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Install the languages that scripts/setup needs
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          environment-name: languages
+          create-args: python=3.15 openjdk=25 maven=3.10 go=1.27 nodejs=26
       - name: Run the tests; at night and for a release all of them
+        shell: bash -el {0}
         run: scripts/test ${{ (github.event_name == 'schedule' || github.ref_type == 'tag') && '--all' || '' }}
       - uses: actions/upload-artifact@v7
         if: failure()
@@ -53,6 +59,9 @@ jobs:
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: cargo build --locked
       - run: scripts/demo
       - run: cargo test --locked
@@ -64,6 +73,9 @@ jobs:
     continue-on-error: true
     steps:
       - uses: actions/checkout@v7
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: cargo build --locked
       - run: scripts/check-binary target/debug/yakt
       - run: scripts/demo

@@ -1,5 +1,5 @@
 module chaos/checker
 
-go 1.16
+go 1.27.0
 
 require github.com/anishathalye/porcupine v1.3.1
