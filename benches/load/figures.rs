@@ -244,6 +244,7 @@ pub(crate) static TABLE: &[Figure] = &[
     Figure::lower_is_better("backup.took", "`yakt backup` of 1,000,000 partitions, s", 1),
     Figure::lower_is_better("backup.cpu", "The same: CPU time of the leader, s", 1),
     Figure::higher_is_better("backup.share", "1,000,000 partitions: CreateTopics at 64 connections beside a backup, share of the rate without it", 2),
+    Figure::lower_is_better("restore.moment", "`yakt restore --at` of 10,000 changed topics with 1,000,000 partitions, s", 1),
     Figure::lower_is_better("restore.took", "`yakt restore` of 1,000,000 deleted partitions, s", 1),
     Figure::lower_is_better("switch.in", "YAKt takes over 100,000 partitions from three of Apache's controllers: time without a leader, s", 1),
     Figure::without_preference("moves.create.p50", "CreateTopics during a decommission, 1 in flight: p50, times that before it", 2),

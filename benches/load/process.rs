@@ -116,7 +116,7 @@ impl Machine {
         let kernel = read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
         let mut description = format!(
             "Measured on {} on {cores} cores {model}, Linux {}: {}.",
-            time::OffsetDateTime::now_utc().date(),
+            jiff::Timestamp::now().strftime("%F"),
             kernel.trim(),
             describe_versions(env, kafka_libs)?
         );

@@ -41,6 +41,7 @@ mod strays;
 mod tail;
 mod text_table;
 mod take_over;
+mod time_option;
 mod token;
 mod cluster_args;
 mod parse_arguments;
@@ -215,14 +216,14 @@ enum Command {
     /// Works with YAKt's and Kafka's controllers. Each backup contains a snapshot in Kafka's format, and is verified
     /// after it is written. It contains SCRAM credentials, so protect it like the controllers' disks.
     Backup(backup::BackupArgs),
-    /// Restore a deleted topic, or metadata that was deleted or changed since a backup.
+    /// Return topics, configurations, ACLs, quotas and users to an earlier moment, or to a backup.
     ///
-    /// --topic alone needs no backup while the history has the deletion. If brokers may still have the records, the
-    /// command says how to save them, and does not restore the topic.
-    ///
-    /// With --from, it shows the differences between the backup and the current metadata, and with --yes restores the
-    /// selected objects. Objects created since the backup are kept. If all controllers are lost, create a new one from the
+    /// With --at or --from, it lists every difference from that state, and prints the command that restores the selected
+    /// objects. Topics and users that were created since are kept. If all controllers are lost, create a new one from a
     /// backup with yakt recover.
+    ///
+    /// --topic alone restores a deleted topic while the history has the deletion. If brokers may still have the records,
+    /// the command says how to save them, and does not restore the topic.
     Restore(restore::RestoreArgs),
     /// Export the metadata of a stopped node in Kafka's file formats.
     Export(export::ExportArgs),

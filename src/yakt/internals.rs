@@ -80,7 +80,7 @@ pub mod feed {
     }
     pub mod snapshot_file {
         pub use crate::feed::snapshot_file::{
-            Snapshot, SnapshotHeader, SnapshotId, list, next_batch, write,
+            Snapshot, SnapshotHeader, SnapshotId, list, load, next_batch, write,
         };
     }
 }

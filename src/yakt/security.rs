@@ -206,6 +206,14 @@ impl ConnectionSecurity {
                 .is_some_and(|tls| tls.client().client_auth_cert_resolver.has_certs())
     }
 
+    /// The user whose password a connection to others gives.
+    pub(crate) fn password_user(&self) -> Option<String> {
+        match self.at(&self.0.default_listener).sasl?.outbound.as_ref()? {
+            OutboundLogin::Password(_, login) => Some(login.username.clone()),
+            OutboundLogin::Token(_) => None,
+        }
+    }
+
     /// Whether a connection to others logs in with SCRAM.
     pub(crate) fn logs_in_by_scram(&self) -> bool {
         self.at(&self.0.default_listener).sasl.is_some_and(|keys| keys.logs_in_by_scram())

@@ -15,10 +15,11 @@ use crate::binary::{
 };
 use crate::ports;
 use crate::requests::{self, ALLOW, READ, TOPIC};
+use crate::restore_moment::confirm_plan;
 use crate::service_manager::write_sasl_configs;
 
 /// With an authorizer, and super user rights for every client.
-const AUTHORIZER_CONFIG: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
+pub(super) const AUTHORIZER_CONFIG: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
     super.users=User:ANONYMOUS";
 
 pub(super) fn create_topic(node: &Node, name: &str) {
@@ -57,7 +58,7 @@ fn delete_acls(node: &Node, count: usize) {
     assert_eq!(node.send_request(&acls, 3).filter_results[0].matching_acls.len(), count);
 }
 
-fn delete_topic(node: &Node, name: &str) {
+pub(super) fn delete_topic(node: &Node, name: &str) {
     assert_eq!(
         node.send_request(&requests::delete_topic_request(name), 6).responses[0].error_code,
         0
@@ -125,7 +126,7 @@ fn deleted_topic_is_restored_from_older_backup() {
 }
 
 /// A node with a broker that has no listener, and so no records.
-fn node_with_broker(root: &Path, extra_config: &str) -> Node {
+pub(super) fn node_with_broker(root: &Path, extra_config: &str) -> Node {
     let node = start_standalone(root, "info", extra_config);
     let broker = r#"{"type":"metadata","name":"RegisterBrokerRecord","fields":{"brokerId":1}}"#;
     assert!(node.http_request("POST", "/register_broker", broker).starts_with("HTTP/1.1 200"));
@@ -166,11 +167,10 @@ fn topic_option_limits_restored_configs_and_acls() {
 
     let restore = ["restore", node.kafka_address(), "--from", "kept", "--topic", "kept"];
     let preview = successful_stdout(run_yakt(&restore));
-    assert!(preview.contains("  kept: retention.ms now 9, in the backup 7\n"), "{preview}");
-    let output =
-        successful_stdout(run_yakt(&[&restore[..], &["--configs", "--acls", "--yes"]].concat()));
+    assert!(preview.contains("  kept: retention.ms now 9, was 7\n"), "{preview}");
+    let output = confirm_plan(root.path(), &[&restore[..], &["--configs", "--acls"]].concat());
     assert!(
-        output.contains("  kept: retention.ms now 9, becomes 7\n") && !output.contains("other"),
+        output.contains("  kept: retention.ms now 9, becomes 7: ") && !output.contains("other"),
         "{output}"
     );
     assert_eq!(describe_topic(&node, "kept")["config"]["retention.ms"], "7");
@@ -283,9 +283,9 @@ fn running_cluster_is_backed_up_and_restored() {
     let preview = successful_stdout(restore(&[]));
     for line in [
         "To be restored:\n  orders: 2 partitions, 1 replica each, retention.ms = 5\n",
-        "  kept: retention.ms now 8, becomes 7\n",
+        "  kept: retention.ms now 8, becomes 7: kept can lose records",
         "  Allow User:alice READ on topic kept\n",
-        "Created since the backup, and kept:\n  new: 2 partitions",
+        "Created since, and kept with their settings and quotas:\n  new: 2 partitions",
         "Nothing has changed yet.",
     ] {
         assert!(preview.contains(line), "{line}: {preview}");
@@ -302,11 +302,10 @@ fn running_cluster_is_backed_up_and_restored() {
         "{topic_before} {topic_after}"
     );
     let plan = successful_stdout(restore(&["--users"]));
-    assert!(plan.contains("\n  alice gets its old SCRAM-SHA-256 password back\n"), "{plan}");
+    assert!(plan.contains("\n  alice gets its old SCRAM-SHA-256 password back: "), "{plan}");
     let kind_flags = ["--topics", "--configs", "--users", "--acls"];
-    assert!(
-        successful_stdout(restore(&[&kind_flags[..], &["--yes"]].concat())).ends_with("Done.\n")
-    );
+    let all_kinds = [&["restore", &address, "--from", "kept"][..], &kind_flags].concat();
+    assert!(confirm_plan(root.path(), &all_kinds).ends_with("Done.\n"));
     let second_output = successful_stdout(restore(&kind_flags));
     assert!(second_output.ends_with("Nothing to restore.\n"), "{second_output}");
     let audit = node.http_get("/v1/audit?api=yakt&action=topic.create");

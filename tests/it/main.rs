@@ -46,6 +46,7 @@ mod remedies;
 mod repeated_values;
 mod replay;
 mod requests;
+mod restore_moment;
 mod schemas;
 mod secrets;
 mod secured_quorum;

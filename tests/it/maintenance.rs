@@ -281,7 +281,7 @@ fn demotion_in_backup_is_applied_by_recover_but_not_restore() {
     command(&["backup", node.kafka_address(), "-o", "kept"]);
     command(&["demote", "101", node.kafka_address(), "--cancel", "--wait"]);
     let plan = command(&["restore", node.kafka_address(), "--from", "kept", "--configs", "--yes"]);
-    assert!(plan.contains("not restored:\n  demoted broker 101"), "{plan}");
+    assert!(plan.contains("tokens or operations:\n  ") && plan.contains("broker 101"), "{plan}");
     assert_eq!(node.get_json("/v1/brokers/101/demote")["demoted"], json!([]));
 
     node.stop();

@@ -333,8 +333,9 @@ fn restore_names_lost_protections_and_skips_refused_values() {
     for expected in [
         "To be restored:\n",
         "  named: flush.ms now 6, becomes 5\n",
-        "  shop: flush.ms now 6, becomes 5; retention.ms now -1, becomes 86400000\n",
-        "These topics lose their protection, and can then be deleted:\n  prod.a\nDifferent",
+        "  shop: flush.ms now 6, becomes 5\n",
+        "confirmation code:\n  shop: retention.ms now -1, becomes 86400000: shop can lose records",
+        "These topics lose their protection, and can then be deleted:\n  prod.a\nTo be restored only",
         "Not possible:\n  retention.ms of topic named: ",
     ] {
         assert!(plan.contains(expected), "{expected} in {plan}");
@@ -342,8 +343,10 @@ fn restore_names_lost_protections_and_skips_refused_values() {
     assert_eq!(delete_topic(&node, "prod.a"), POLICY_VIOLATION);
 
     // The second run has nothing left but the refused value.
+    let code = plan.split_whitespace().next_back().unwrap();
     for _ in 0..2 {
-        let args = ["restore", node.kafka_address(), "--from", "kept", "--configs", "--yes"];
+        let args =
+            ["restore", node.kafka_address(), "--from", "kept", "--configs", "--confirm", code];
         let output = yakt_command(root.path(), &args).output().unwrap();
         let stderr = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(1), "{stderr}");

@@ -1,16 +1,21 @@
-//! Measures backup and restore: a million partitions are backed up while the leader is under load, deleted and
-//! restored.
+//! Measures backup and restore: a million partitions are backed up while the leader is under load, changed and
+//! returned to an earlier moment, and deleted and restored.
 
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use kafka_protocol::messages::IncrementalAlterConfigsRequest;
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
+use testkit::client::{Client, check_error_code};
 use testkit::cluster::{Environment, Subject};
 
 use super::BROKERS;
 use super::load::Bench;
 use super::scale;
-use super::topics::{CREATE_ONE_TOPIC, Delete};
+use super::topics::{CREATE_ONE_TOPIC, Delete, topic_name};
 use crate::background_command::BackgroundCommand;
 use crate::closed_loop::{LoadConfig, run_load};
 use crate::fake_brokers::start;
@@ -19,6 +24,7 @@ use crate::process;
 use crate::results::Results;
 
 const PARTITIONS: usize = 1_000_000;
+const TOPIC_RESOURCE: i8 = 2;
 /// The load that is felt, or not.
 const CONNECTIONS: usize = 64;
 
@@ -47,6 +53,12 @@ pub(super) async fn measure_backup(
         backup(&first_backup_path)?.wait_for_exit().await?.as_secs_f64(),
     );
     results.record(subject, "backup.cpu", process::cpu_seconds(pid) - cpu_before);
+
+    results.record(
+        subject,
+        "restore.moment",
+        restore_moment(env, &address, work_dir.path()).await?,
+    );
 
     let bench = Bench::new(&mut cluster, workload).await?;
     bench.run_load(CONNECTIONS, 1, workload.warm_up_duration, CREATE_ONE_TOPIC).await?;
@@ -84,4 +96,39 @@ pub(super) async fn measure_backup(
         .await?;
     results.record(subject, "restore.took", elapsed_time.as_secs_f64());
     Ok(())
+}
+
+/// Changes the retention of every topic, and returns the seconds of the command that undoes this, with its confirmation code.
+async fn restore_moment(env: &Environment, address: &str, work_dir: &Path) -> Result<f64> {
+    let moment = jiff::Timestamp::now().as_millisecond().to_string();
+    let mut client = Client::connect(address).await?;
+    for number in 0..(PARTITIONS / scale::BATCH_PARTITIONS) as u64 {
+        let resources = (0..scale::BATCH.topic_count).map(|topic| {
+            let config = AlterableConfig::default()
+                .with_name("retention.ms".into())
+                .with_value(Some("60000".into()));
+            AlterConfigsResource::default()
+                .with_resource_type(TOPIC_RESOURCE)
+                .with_resource_name(topic_name(number, topic).into())
+                .with_configs(vec![config])
+        });
+        let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
+        client
+            .call_api(&request)
+            .await?
+            .responses
+            .iter()
+            .try_for_each(|it| check_error_code(it.error_code))?;
+    }
+    let plan =
+        env.yakt_command().args(["restore", address, "--configs", "--at", &moment]).output()?;
+    let plan = String::from_utf8(plan.stdout)?;
+    let printed_command =
+        plan.lines().next_back().and_then(|line| line.trim().strip_prefix("yakt "));
+    let mut command = env.yakt_command();
+    command.args(printed_command.context("the plan has no command")?.split(' '));
+    Ok(BackgroundCommand::start(&mut command, &work_dir.join("log"))?
+        .wait_for_exit()
+        .await?
+        .as_secs_f64())
 }

@@ -6,11 +6,9 @@ pub mod log_rate_limit;
 use std::cell::RefCell;
 use std::sync::atomic::{AtomicI64, Ordering};
 
+use jiff::Timestamp;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
-use time::formatting::Formattable;
 
 use crate::base::ids::{Millis, Uuid, directory};
 
@@ -97,10 +95,10 @@ impl RandomSource {
     }
 }
 
-/// A time in UTC in the given format; as plain milliseconds if the calendar has no such year.
-pub fn format_time(time: Millis, format: &(impl Formattable + ?Sized)) -> String {
-    let datetime = OffsetDateTime::from_unix_timestamp(time.div_euclid(1_000)).ok();
-    datetime.and_then(|datetime| datetime.format(format).ok()).unwrap_or_else(|| time.to_string())
+/// A time in UTC in a format of `strftime`; as plain milliseconds if the calendar has no such year.
+pub fn format_time(time: Millis, format: &str) -> String {
+    Timestamp::from_millisecond(time)
+        .map_or_else(|_| time.to_string(), |timestamp| timestamp.strftime(format).to_string())
 }
 
 /// A remaining time, rounded up: `25 s`, `4 min 31 s`, `5 min`, `2 h 10 min`.
@@ -117,5 +115,5 @@ pub(crate) fn time_left_text(ms: Millis) -> String {
 
 /// A time in UTC as in RFC 3339: `2026-11-24T08:10:00Z`.
 pub fn utc(time: Millis) -> String {
-    format_time(time, &Rfc3339)
+    format_time(time, "%Y-%m-%dT%H:%M:%SZ")
 }

@@ -14,12 +14,14 @@
 //! | `rule` `values` | a rule and its fields; ranges, allowed values and units |
 //! | `violations` | the one function that compares a topic with the rules |
 //! | `protection` | whether a change can make a broker delete records, by the values that each broker applies |
+//! | [`record_loss`] | the same question for two states, which `yakt restore` asks about every topic |
 //! | [`guard`] | what a decision calls before it changes a topic |
 //! | [`report`] | rules, violating topics and protected topics, for commands and HTTP |
 
 pub mod file;
 pub mod guard;
 mod protection;
+pub mod record_loss;
 pub mod report;
 mod rule;
 mod values;

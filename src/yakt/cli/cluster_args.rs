@@ -1,5 +1,6 @@
 //! Arguments that select a cluster, and the login for it.
 
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::{LazyLock, Mutex};
 use std::thread;
@@ -13,6 +14,7 @@ use crate::client::cluster_address::ClusterAddress;
 use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::BootstrapControllers;
 use yakt_core::base::locks::lock;
+use yakt_core::base::text::escaping::quote_shell_argument;
 use yakt_core::base::text::input_grammar::parse_addresses;
 use yakt_core::settings::Settings;
 
@@ -41,6 +43,15 @@ impl ConnectionArgs {
         self.command_config.as_deref().or(FROM_VARIABLE.as_deref())
     }
 
+    /// These options for a printed command, each after a space.
+    pub(super) fn arguments_text(&self) -> String {
+        argument_text(" --bootstrap-controller", self.bootstrap_controller.as_ref())
+            + &argument_text(
+                " --command-config",
+                self.command_config.as_ref().map(|path| path.display()),
+            )
+    }
+
     /// The controllers at the given addresses, or else those that this node knows. By default it has the login.
     pub(super) fn controllers_of_node(
         &self,
@@ -52,6 +63,10 @@ impl ConnectionArgs {
             .map(|addresses| addresses.into_iter().map(|it| (it.host, it.port)).collect());
         BootstrapControllers::find(servers, None, self.command_config(), settings)
     }
+}
+
+fn argument_text(option: &str, value: Option<impl Display>) -> String {
+    value.map(|value| format!("{option} {}", quote_shell_argument(value))).unwrap_or_default()
 }
 
 fn check_addresses(text: &str) -> Result<String, String> {
@@ -133,6 +148,14 @@ impl ClusterArgs {
         );
         self.at = Some(location);
         Ok(())
+    }
+
+    /// These arguments for a printed command, each after a space.
+    pub(super) fn arguments_text(&self) -> String {
+        let file = self.config.as_ref().map(|path| path.display());
+        argument_text("", self.at.as_ref())
+            + &argument_text(" -c", file)
+            + &self.connection.arguments_text()
     }
 
     /// The properties file, if one is named.

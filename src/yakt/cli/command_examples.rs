@@ -23,6 +23,7 @@ const EXAMPLES: &[(&str, &str, &str)] = &[
     ("moves", "Show the progress", "c1:9093"),
     ("moves", "Limit the traffic of the moves", "c1:9093 --throttle 20MB"),
     ("backup", "Write a backup, and keep the newest 48", "c1:9093 -o /var/backups/yakt --keep 48"),
+    ("restore", "Show what has changed in the last ten minutes, with the command that undoes it", "c1:9093 --at 10m"),
     ("restore", "Show how the deleted topic orders can be restored", "c1:9093 --topic orders"),
     ("restore", "Restore the ACLs of the newest backup", "c1:9093 --from /var/backups/yakt --acls --yes"),
     ("elect", "Show the candidates for the topic orders, and what could be lost", "c1:9093 --topic orders"),

@@ -8,9 +8,10 @@ use clap::Args;
 use serde_json::Value;
 
 use super::cluster_args::ConnectionArgs;
-use super::history_source::{HistorySource, TimeOption, print_warning};
+use super::history_source::{HistorySource, print_warning};
 use super::nonblocking_stderr::StderrLog;
 use super::stdout_lines::{Lines, StdoutClosed, error_text};
+use super::time_option::TimeOption;
 use super::{block_on_multi_thread, load_settings};
 use crate::admin::inspect::MetadataSource;
 use crate::client::http_client;
@@ -23,6 +24,8 @@ use yakt_core::image::Image;
 
 /// The status with which `diff` ends if it cannot compare.
 pub(super) const EXIT_ERROR: u8 = 2;
+/// The beginnings of the actions that `yakt restore` undoes.
+const RESTORABLE_ACTIONS: [&str; 5] = ["config.", "acl.", "quota.", "credential.", "topic.delete"];
 
 #[derive(Debug, Args)]
 pub(super) struct DiffArgs {
@@ -34,7 +37,7 @@ pub(super) struct DiffArgs {
     /// default settings on this machine.
     #[arg(value_name = "TO", conflicts_with_all = ["since", "bootstrap_controller"])]
     to: Option<String>,
-    /// Compare the state at a time like 10m, yesterday or '2026-11-24 08:10' (UTC unless it has a zone), or at an offset,
+    /// Compare the state at a time like 10m, yesterday or '2026-11-24 08:10' (local time unless it has a zone), or at an offset,
     /// with the present one.
     #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse)]
     since: Option<TimeOption>,
@@ -68,21 +71,25 @@ pub(super) fn run_diff(args: &DiffArgs, log: &StderrLog) -> anyhow::Result<ExitC
 fn compare_states(args: &DiffArgs) -> anyhow::Result<bool> {
     let mut lines = Lines::new();
     let mut is_same = true;
+    let mut can_be_undone = false;
     let mut print = |change: &Value| {
         is_same = false;
+        let action = change["action"].as_str().unwrap_or_default();
+        can_be_undone |= RESTORABLE_ACTIONS.iter().any(|prefix| action.starts_with(prefix));
         if args.json {
             lines.write_line(change)
         } else {
             lines.write_line(change["text"].as_str().unwrap_or_default())
         }
     };
-    args.since.iter().chain(&args.until).for_each(TimeOption::warn_about_default_zone);
+    args.since.iter().chain(&args.until).for_each(TimeOption::print_instant_of_local_time);
     let until_option = args.until.as_ref().filter(|option| !option.is_now());
     let addresses = args.connection.bootstrap_controller.as_deref();
     anyhow::ensure!(
         args.since.is_none() || args.from.is_none() || addresses.is_none(),
         "with --since, name the cluster either as FROM or with --bootstrap-controller"
     );
+    let mut moment = None;
     let states = match &args.since {
         None => Some((
             load_image(args, args.from.as_deref())?,
@@ -93,7 +100,7 @@ fn compare_states(args: &DiffArgs) -> anyhow::Result<bool> {
             args.connection.command_config(),
         ))?? {
             HistorySource::Http(client) => {
-                block_on_multi_thread(read_from_node(
+                moment = block_on_multi_thread(read_from_node(
                     &client,
                     since_option,
                     until_option,
@@ -114,23 +121,40 @@ fn compare_states(args: &DiffArgs) -> anyhow::Result<bool> {
             }
         },
     };
+    let is_of_cluster = args.since.is_some()
+        && !args.from.as_deref().map(Path::new).is_some_and(MetadataSource::is_log_path);
+    let moment = moment
+        .or_else(|| states.as_ref().map(|(from, _)| from.end_offset()))
+        .filter(|_| is_of_cluster);
     for change in states.iter().flat_map(|(from, to)| diff_states(from, to)) {
         if args.routine || !change.is_routine() {
             print(&serde_json::to_value(change)?)?;
         }
     }
     lines.flush()?;
+    if let Some(offset) = moment.filter(|_| can_be_undone && !args.json) {
+        let cluster: String = args
+            .from
+            .iter()
+            .map(|location| format!(" {}", quote_shell_argument(location)))
+            .collect();
+        print_warning(&format!(
+            "to see how these changes can be undone, run: yakt restore{cluster}{} --at {offset}",
+            args.connection.arguments_text()
+        ));
+    }
     Ok(is_same)
 }
 
-/// Passes on all pages of `/v1/diff`.
+/// Passes on all pages of `/v1/diff`, and returns the offset of the older state.
 async fn read_from_node(
     client: &HttpClient,
     since_option: &TimeOption,
     until_option: Option<&TimeOption>,
     routine: bool,
     print: &mut impl FnMut(&Value) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Option<i64>> {
+    let mut older_offset = None;
     let mut query = vec![("from", since_option.query_value())];
     query.extend(until_option.map(|until_option| ("to", until_option.query_value())));
     let mut printed_count = 0;
@@ -158,8 +182,9 @@ async fn read_from_node(
             ("skip", format!("{printed_count}")),
         ];
         remaining_count = more_count;
+        older_offset = page["from"]["offset"].as_i64();
     }
-    Ok(())
+    Ok(older_offset)
 }
 
 fn load_images_from_log(

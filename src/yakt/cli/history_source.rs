@@ -1,4 +1,4 @@
-//! Where `yakt tail` and `yakt diff --since` read the history of a cluster, and their options for times.
+//! Where `yakt tail` and `yakt diff --since` read the history of a cluster.
 
 use std::path::Path;
 
@@ -10,13 +10,7 @@ use crate::client::cluster_address::ClusterAddress;
 use crate::client::http_client::{HttpClient, WITHHELD_LOGIN_TEXT};
 use crate::client::kafka_client::BootstrapControllers;
 use crate::format::directory_locks::lock_owner;
-use crate::http::OffsetOrTime;
-use crate::system::clock::SystemClock;
-use yakt_core::base::ids::{Millis, Offset};
 use yakt_core::base::text::escaping::escape_line;
-use yakt_core::base::text::input_grammar::{TypedTime, parse_time};
-use yakt_core::base::text::normalization::trim;
-use yakt_core::base::time_and_random::{Clock, utc};
 use yakt_core::settings::Settings;
 
 pub(super) enum HistorySource {
@@ -155,68 +149,4 @@ fn operator_client(directory: &Path) -> Option<HttpClient> {
 /// Prints a warning of one line.
 pub(super) fn print_warning(text: &str) {
     print_to_stderr(&format!("yakt: {}", escape_line(text)));
-}
-
-/// The value of `--since` or `--until`.
-#[derive(Clone, Debug)]
-pub(super) struct TimeOption {
-    text: String,
-    now: Millis,
-    /// `None`: a number, whose meaning depends on the length of the log.
-    parsed_time: Option<TypedTime>,
-}
-
-impl TimeOption {
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let text = trim(text).to_owned();
-        let now = SystemClock::new().now();
-        OffsetOrTime::parse(&text, now, 0)?;
-        let parsed_time =
-            text.parse::<u64>().is_err().then(|| parse_time(&text, now, 0)).transpose()?;
-        Ok(Self { text, now, parsed_time })
-    }
-
-    /// Says which zone a time without one is in.
-    pub(super) fn warn_about_default_zone(&self) {
-        if let Some(typed_time) = self.parsed_time.filter(|typed_time| typed_time.uses_default_zone)
-        {
-            print_warning(&format!(
-                "{} has no zone, and is read as {}",
-                self.text,
-                utc(typed_time.time)
-            ));
-        }
-    }
-
-    pub(super) fn is_now(&self) -> bool {
-        self.parsed_time
-            .is_some_and(|typed_time| typed_time.is_relative && typed_time.time == self.now)
-    }
-
-    /// The value for a query, in a form that all releases read. A relative time is counted by the node's clock.
-    pub(super) fn query_value(&self) -> String {
-        match self.parsed_time {
-            Some(typed_time) if typed_time.is_relative => {
-                format!("-{}s", self.now.abs_diff(typed_time.time).div_ceil(1_000))
-            }
-            _ => self.fixed_query_value(),
-        }
-    }
-
-    /// Works like `query_value`, but for a time that must not advance between two requests.
-    pub(super) fn fixed_query_value(&self) -> String {
-        let with_millis =
-            |time: Millis| utc(time).replace('Z', &format!(".{:03}Z", time.rem_euclid(1_000)));
-        self.parsed_time
-            .map_or_else(|| self.text.clone(), |typed_time| with_millis(typed_time.time))
-    }
-
-    /// The position in a log that ends at this offset.
-    pub(super) fn log_position(&self, log_end: Offset) -> Result<OffsetOrTime> {
-        let (position, warning) =
-            OffsetOrTime::parse(&self.text, self.now, log_end).map_err(anyhow::Error::msg)?;
-        let warning = warning.or_else(|| position.beyond_end_warning(log_end));
-        warning.iter().for_each(|message| print_warning(message));
-        Ok(position)
-    }
 }

@@ -7,9 +7,10 @@ use serde_json::Value;
 
 use super::block_on_multi_thread;
 use super::cluster_args::ConnectionArgs;
-use super::history_source::{HistorySource, TimeOption, print_warning};
+use super::history_source::{HistorySource, print_warning};
 use super::log_start::LogStartCheck;
 use super::stdout_lines::{Lines, wait_until_closed};
+use super::time_option::TimeOption;
 use crate::admin::inspect::observe::QuorumFollower;
 use crate::admin::inspect::{ChangeQuery, ChangesEnd, MetadataSource, WatchEvent};
 use crate::client::cluster_address::ClusterAddress;
@@ -35,7 +36,7 @@ pub(super) struct TailArgs {
     /// The properties file of the node to follow.
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["at", "bootstrap_controller"])]
     config: Option<String>,
-    /// Start at a time like 10m, yesterday or '2026-11-24 08:10' (UTC unless it has a zone), or at an offset of the log.
+    /// Start at a time like 10m, yesterday or '2026-11-24 08:10' (local time unless it has a zone), or at an offset of the log.
     #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse)]
     since: Option<TimeOption>,
     /// End at this time or offset, at the latest at the present: --until now. Without --since, the whole history is
@@ -137,7 +138,7 @@ pub(super) fn run_tail(args: &TailArgs) -> anyhow::Result<()> {
         args.until = Some(TimeOption::parse("now").map_err(anyhow::Error::msg)?);
     }
     let args = &args;
-    args.since.iter().chain(&args.until).for_each(TimeOption::warn_about_default_zone);
+    args.since.iter().chain(&args.until).for_each(TimeOption::print_instant_of_local_time);
     let mut printer = Printer { stdout_lines: Lines::new(), is_json: args.json };
     let addresses = args.connection.bootstrap_controller.as_deref();
     let location = args.at.as_deref().or(args.config.as_deref()).or(addresses);

@@ -23,7 +23,7 @@ use yakt_core::api::message_schemas::{
 use yakt_core::records::BrokerEndpoint;
 
 /// The group and the transactional id that a controller asks for. Neither is created.
-const KEY: &str = "yakt";
+pub(crate) const KEY: &str = "yakt";
 /// A share partition has a group, a topic id and an index.
 const SHARE_KEY: &str = "yakt:AAAAAAAAAAAAAAAAAAAAAA:0";
 /// The time for the connection to a broker, the login and its response: up to ten round trips.

@@ -51,6 +51,7 @@ pub(crate) enum FetchedNext {
 
 /// A connection to the leader.
 pub(crate) struct LeaderConnection {
+    pub(crate) id: BrokerId,
     pub(crate) epoch: Epoch,
     pub(crate) connection: ControllerConnection,
 }
@@ -107,7 +108,7 @@ impl LeaderConnection {
             connection =
                 ControllerConnection::open(security, &address).await.with_context(context)?;
         }
-        Ok(Some(Self { epoch, connection }))
+        Ok(Some(Self { id, epoch, connection }))
     }
 
     /// The id of its cluster.

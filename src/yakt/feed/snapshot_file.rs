@@ -151,11 +151,7 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<SnapshotReader> {
 
 /// Loads the image from a snapshot file, with the extra state if its bytes are given. Errors are as with
 /// [`read()`].
-pub(crate) fn load(
-    path: &Path,
-    id: SnapshotId,
-    extra_state: Option<Bytes>,
-) -> anyhow::Result<Image> {
+pub fn load(path: &Path, id: SnapshotId, extra_state: Option<Bytes>) -> anyhow::Result<Image> {
     let contents = read(path)?;
     let mut loader =
         SnapshotLoader::new(id.end_offset, id.epoch, extra_state).context("the extra state")?;

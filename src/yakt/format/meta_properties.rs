@@ -6,7 +6,6 @@ use std::io;
 use std::path::Path;
 
 use anyhow::{Context, bail};
-use time::macros::format_description;
 
 use yakt_core::base::files;
 use yakt_core::base::ids::{BrokerId, Millis, STRING_BYTES_MAX, Uuid, base64, parse_base64};
@@ -241,17 +240,12 @@ pub(super) fn is_cluster_id(text: &str) -> bool {
 
 /// A time as Java's `Date.toString` writes it, in UTC: `Mon Nov 23 01:21:15 UTC 2026`.
 pub(crate) fn date(now: Millis) -> String {
-    format_time(
-        now,
-        format_description!(
-            "[weekday repr:short] [month repr:short] [day] [hour]:[minute]:[second] UTC [year]"
-        ),
-    )
+    format_time(now, "%a %b %d %H:%M:%S UTC %Y")
 }
 
 /// A time for file names, in UTC: `20261123T012115Z`. The names sort by time.
 pub(crate) fn compact(now: Millis) -> String {
-    format_time(now, format_description!("[year][month][day]T[hour][minute][second]Z"))
+    format_time(now, "%Y%m%dT%H%M%SZ")
 }
 
 #[cfg(test)]
@@ -324,7 +318,8 @@ mod tests {
     fn printed_times_parse_back() {
         let time = 1_798_266_240_000;
         for text in [date(time), compact(time)] {
-            let parsed = yakt_core::base::text::input_grammar::parse_time(&text, 0, 60)
+            let zone = jiff::tz::offset(1).to_time_zone();
+            let parsed = yakt_core::base::text::input_grammar::parse_time(&text, 0, &zone)
                 .map(|parsed| parsed.time);
             assert_eq!(parsed, Ok(time), "{text}");
         }

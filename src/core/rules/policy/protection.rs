@@ -17,7 +17,7 @@ const REMOTE_STORAGE: &str = "remote.storage.enable";
 const COMPACTION_KEYS: [&str; 2] = ["min.compaction.lag.ms", "delete.retention.ms"];
 
 /// The keys that say which records brokers keep. Others, such as `segment.ms`, only say how soon they delete the rest.
-fn protected_keys() -> impl Iterator<Item = &'static ConfigKey> {
+pub(super) fn protected_keys() -> impl Iterator<Item = &'static ConfigKey> {
     let names = [CLEANUP_POLICY, RETENTION_BYTES, RETENTION_MS].into_iter().chain(COMPACTION_KEYS);
     let names = names.chain([REMOTE_STORAGE, UNCLEAN_LEADER_ELECTION_ENABLE]);
     names.filter_map(|name| config_keys::find(TOPIC, name))
@@ -25,11 +25,30 @@ fn protected_keys() -> impl Iterator<Item = &'static ConfigKey> {
 
 /// The value of a key on one node.
 #[derive(Clone, Debug, PartialEq)]
-enum AppliedValue {
+pub(super) enum AppliedValue {
     /// With the broker, if the value is its own and not that of the topic or the cluster.
     Known(PolicyValue, Option<BrokerId>),
     /// It is in the file of this broker, which is unknown for this reason.
     Unknown(BrokerId, String),
+}
+
+impl AppliedValue {
+    /// The value of this key for a message.
+    pub(super) fn text(&self, key: &str) -> String {
+        match self {
+            Self::Known(value, _) => value.display_text(key),
+            Self::Unknown(id, _) => format!("the value in the file of broker {}", id.0),
+        }
+    }
+}
+
+/// The element of `cleanup.policy` without which this key has no effect.
+pub(super) fn needed_cleanup_policy(key: &str) -> Option<&'static str> {
+    match key {
+        _ if is_retention_key(key) => Some("delete"),
+        _ if COMPACTION_KEYS.contains(&key) => Some("compact"),
+        _ => None,
+    }
 }
 
 /// A change of one key that can make a broker delete records.
@@ -41,7 +60,11 @@ pub(super) struct UnsafeChange {
 }
 
 impl UnsafeChange {
-    fn between(key: &'static ConfigKey, before: AppliedValue, after: AppliedValue) -> Option<Self> {
+    pub(super) fn between(
+        key: &'static ConfigKey,
+        before: AppliedValue,
+        after: AppliedValue,
+    ) -> Option<Self> {
         use AppliedValue::{Known, Unknown};
         use PolicyValue::Number;
         let is_unsafe = match (&before, &after) {
@@ -72,11 +95,7 @@ impl UnsafeChange {
 impl fmt::Display for UnsafeChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let key = self.key;
-        let text = |value: &AppliedValue| match value {
-            AppliedValue::Known(value, _) => value.display_text(key),
-            AppliedValue::Unknown(id, _) => format!("the value in the file of broker {}", id.0),
-        };
-        let (before, after) = (text(&self.before), text(&self.after));
+        let (before, after) = (self.before.text(key), self.after.text(key));
         match (&self.before, &self.after) {
             (AppliedValue::Unknown(_, reason), _) | (_, AppliedValue::Unknown(_, reason)) => {
                 write!(
@@ -214,11 +233,7 @@ impl<'a> ProtectionCheck<'a> {
         own_policy: Option<&str>,
         nodes: &[BrokerId],
     ) -> bool {
-        let needed_policy = match key {
-            _ if is_retention_key(key) => "delete",
-            _ if COMPACTION_KEYS.contains(&key) => "compact",
-            _ => return true,
-        };
+        let Some(needed_policy) = needed_cleanup_policy(key) else { return true };
         if let Some(policy) = own_policy {
             return policy.contains(needed_policy);
         }

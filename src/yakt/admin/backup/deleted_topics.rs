@@ -82,29 +82,21 @@ impl DeletedTopics {
         is_enough: impl Fn(&Image, &Self) -> bool,
     ) -> Result<(ClusterState, Self)> {
         let state_and_deletions =
-            Self::read_with_deletions(controllers, Some(selected_topics.clone()), ReadFrom::Newest)
+            Self::read_with_deletions(controllers, selected_topics.clone(), ReadFrom::Newest)
                 .await?;
         if is_enough(&state_and_deletions.0.image, &state_and_deletions.1) {
             Ok(state_and_deletions)
         } else {
-            Self::read_with_deletions(controllers, Some(selected_topics), ReadFrom::Oldest).await
+            Self::read_with_deletions(controllers, selected_topics, ReadFrom::Oldest).await
         }
-    }
-
-    /// Reads the current state, and all deletions since a backup.
-    pub(crate) async fn read_since_backup(
-        controllers: &BootstrapControllers,
-        backup: &ClusterState,
-    ) -> Result<(ClusterState, Self)> {
-        Self::read_with_deletions(controllers, None, ReadFrom::Known(backup)).await
     }
 
     async fn read_with_deletions(
         BootstrapControllers { servers, security, .. }: &BootstrapControllers,
-        selected_topics: Option<BTreeSet<String>>,
+        selected_topics: BTreeSet<String>,
         from: ReadFrom<'_>,
     ) -> Result<(ClusterState, Self)> {
-        let mut deleted_topics = Self { selected_topics, ..Self::default() };
+        let mut deleted_topics = Self { selected_topics: Some(selected_topics), ..Self::default() };
         let state =
             ClusterState::read_with_observer(security, servers, from, Some(&mut deleted_topics))
                 .await;

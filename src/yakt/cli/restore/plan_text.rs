@@ -1,16 +1,23 @@
 //! The plan of `yakt restore` as text.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::fmt::Display;
 
-use crate::admin::backup::{RecordHolder, RecordsToSave, RestorePlan, RestoreSelection};
+use crate::admin::backup::restore::{
+    Difference, KeepReason, RecordHolder, RestoreOutcome, ValueChange, resource_text,
+    stored_state_texts,
+};
+use crate::admin::backup::{RecordsToSave, RestorePlan, RestoreSelection};
 use yakt_core::api::yakt_only::RestoreTopic;
-use yakt_core::base::ids::{BrokerId, Millis, base64};
+use yakt_core::base::ids::{BrokerId, ConfigKind, Millis, base64};
 use yakt_core::base::text::escaping::escape_line;
 use yakt_core::base::text::phrases::{count_text, nodes_text};
-use yakt_core::describe::{ChangeDescription, diff_states, diff_states_of_one_log};
+use yakt_core::describe::resource_name_format::{mechanism, quota_key};
 use yakt_core::image::Image;
+use yakt_core::rules::access::acls::ReadableAcl;
+use yakt_core::rules::configs::config_keys::is_secret;
 
-/// Maximum number of objects of one kind to list.
+/// Most topics in the advice on their records. The lists of a plan have no limit.
 const SHOWN_MAX: usize = 50;
 
 /// Which brokers still have records of deleted topics, for how long, and how to save them.
@@ -78,69 +85,49 @@ fn format_time_left(ms: Millis) -> String {
     count_text(usize::try_from(ms / unit_ms).unwrap_or(0), unit)
 }
 
-/// The plan, and the other differences from a backup.
+/// Every difference, under the heading that says what happens to it. The steps that can do harm come last.
 pub(super) fn format_plan(
-    backup: Option<&Image>,
+    plan: &RestorePlan,
     current_image: &Image,
     selection: &RestoreSelection,
-    plan: &RestorePlan,
 ) -> Vec<String> {
+    let mut steps = Vec::new();
+    let mut harmful_lines = Vec::new();
+    let mut kept: BTreeMap<KeepReason, Vec<&Difference>> = BTreeMap::new();
+    for entry in &plan.entries {
+        match (&entry.outcome, &entry.difference) {
+            // These have lines of their own.
+            (RestoreOutcome::Restored, Difference::DeletedTopic { .. })
+            | (RestoreOutcome::Refused(_), _) => {}
+            (RestoreOutcome::Restored, difference) => steps.push(difference),
+            (RestoreOutcome::NeedsCode(reason), difference) => {
+                let text = format_differences(&[difference], true).concat();
+                harmful_lines.push(format!("{text}: {reason}"));
+            }
+            (RestoreOutcome::Kept(reason), difference) => {
+                kept.entry(*reason).or_default().push(difference)
+            }
+        }
+    }
     let mut restored_lines: Vec<_> =
         plan.topics.iter().map(|topic| format_restored_topic(topic, current_image)).collect();
-    let mut other_lines = Vec::new();
-    let mut new_object_lines = Vec::new();
-    let planned_names: BTreeSet<_> = plan.topics.iter().map(|topic| &topic.name).collect();
-    let acls =
-        backup.iter().flat_map(|image| image.acls()).filter(|image| selection.includes_acl(image));
-    let acls: BTreeSet<_> = acls.map(|acl| base64(acl.id).to_string()).collect();
-    let restored_image = plan.image_with_configs(current_image);
-    let config_changes = diff_states_of_one_log(current_image, &restored_image, &|_| true);
-    restored_lines
-        .extend(config_changes.iter().map(|change| format_value_changes(change, "becomes")));
-    let changes = backup.map(|image| diff_states(&restored_image, image)).unwrap_or_default();
-    for change in changes.iter().filter(|change| selection.includes_topic(change.topic.as_deref()))
-    {
-        let ChangeDescription { action, key, text, .. } = change;
-        let strip_prefix = |prefix| text.strip_prefix(prefix).unwrap_or(text).to_owned();
-        match *action {
-            "topic.create" if planned_names.contains(key) => {}
-            "topic.create" => other_lines.push(strip_prefix("created ")),
-            "acl.add" if acls.contains(key) => restored_lines.push(text.clone()),
-            "quota.set" if selection.users => {
-                restored_lines.push(format_value_changes(change, "becomes"))
-            }
-            "credential.set" => {
-                let (mechanism, user) = key.split_once(':').unwrap_or_default();
-                if selection.users {
-                    restored_lines.push(format!("{user} gets its old {mechanism} password back"));
-                } else {
-                    other_lines.push(format!("the {mechanism} password of {user}"));
-                }
-            }
-            "config.set" | "quota.set" => {
-                other_lines.push(format_value_changes(change, "in the backup"))
-            }
-            "acl.add" | "topic.protect" | "broker.demote" => other_lines.push(text.clone()),
-            "topic.delete" => new_object_lines.push(strip_prefix("deleted ")),
-            "acl.remove" => new_object_lines.push(strip_prefix("deleted ACL: ")),
-            _ => {}
-        }
-    }
-    let mut lines = Vec::new();
-    for (title, items) in [
-        ("To be restored:", &restored_lines),
+    restored_lines.extend(format_differences(&steps, true));
+    let mut sections = vec![("To be restored:".to_owned(), restored_lines)];
+    sections.extend(kept.iter().map(|(reason, differences)| {
+        (kept_heading(*reason), format_differences(differences, false))
+    }));
+    let obstacles = plan.obstacles.iter().cloned().chain(plan.refusals().map(str::to_owned));
+    sections.extend([
+        ("Not possible:".to_owned(), obstacles.collect()),
         (
-            "These topics lose their protection, and can then be deleted:",
-            &plan.unprotected_topics(current_image),
+            "These topics lose their protection, and can then be deleted:".to_owned(),
+            plan.unprotected_topics(current_image),
         ),
-        ("Different from the backup, and not restored:", &other_lines),
-        ("Not possible:", &plan.obstacles),
-        ("Created since the backup, and kept:", &new_object_lines),
-    ] {
-        if !items.is_empty() {
-            lines.extend(format_list(title, items));
-        }
-    }
+        ("To be restored only with the confirmation code:".to_owned(), harmful_lines),
+    ]);
+    let sections = sections.iter().filter(|(_, items)| !items.is_empty());
+    let mut lines: Vec<_> =
+        sections.flat_map(|(heading, items)| format_list(heading, items)).collect();
     if plan
         .topics
         .iter()
@@ -150,13 +137,113 @@ pub(super) fn format_plan(
         lines.push(empty_topics_note(selection, plan).to_owned());
     }
     lines.extend(format_brokers_to_start(&plan.holders));
-    if plan.may_delete_records() {
-        lines.push(
-            "Brokers may delete records at once because retention or cleanup.policy changes."
-                .to_owned(),
-        );
+    lines
+}
+
+fn kept_heading(reason: KeepReason) -> String {
+    let text = match reason {
+        KeepReason::NotSelected("--remove-acls") => "Added since, and kept without --remove-acls:",
+        KeepReason::NotSelected(option) => {
+            return format!("Different, and not restored without {option}:");
+        }
+        KeepReason::CreatedSince => "Created since, and kept with their settings and quotas:",
+        KeepReason::LockoutRisk => {
+            "Added since, and kept because brokers, controllers or this command may need them (kafka-acls.sh removes them):"
+        }
+        KeepReason::BrokerAccess => {
+            "Added since, and kept because brokers may need them for their listeners or disks:"
+        }
+        KeepReason::RunningMove => "Different, and kept because replicas are being moved:",
+        KeepReason::AddedPassword => "Added since, and kept because clients may log in with them:",
+        KeepReason::AddedRule => {
+            "Added since, and kept because only yakt policy removes rules and protections:"
+        }
+        KeepReason::NotRestorable => {
+            "Changed since, and not restored because they are partitions, nodes, features, tokens or operations:"
+        }
+    };
+    text.to_owned()
+}
+
+/// One line for each object. `is_step`: they say what the restore does, and not only what differs.
+fn format_differences(differences: &[&Difference], is_step: bool) -> Vec<String> {
+    let mut lines: Vec<(Option<String>, String)> = Vec::new();
+    let mut policy_changes = Vec::new();
+    for difference in differences {
+        let (subject, text) = match difference {
+            Difference::Config(resource, change) => {
+                let subject = if resource.kind == ConfigKind::Topic {
+                    resource.name.clone()
+                } else {
+                    resource_text(resource)
+                };
+                (
+                    Some(subject),
+                    format_value(change, is_secret(resource.kind, &change.key), is_step),
+                )
+            }
+            Difference::Quota(entity, change) => {
+                (Some(format!("quota {}", quota_key(entity))), format_value(change, false, is_step))
+            }
+            Difference::PolicyKey(ValueChange { key, earlier, now }) => {
+                policy_changes.push(if is_step {
+                    (&**key, now, earlier)
+                } else {
+                    (&**key, earlier, now)
+                });
+                continue;
+            }
+            Difference::DeletedTopic { name, .. } => (None, format!("deleted {name}")),
+            Difference::DeletedAcl(entry) if !is_step => {
+                (None, format!("deleted ACL: {}", ReadableAcl(entry)))
+            }
+            Difference::DeletedAcl(entry) | Difference::AddedAcl(entry) => {
+                (None, ReadableAcl(entry).to_string())
+            }
+            Difference::Password { earlier, now } => {
+                let Some(credential) = earlier.as_ref().or(now.as_ref()) else { continue };
+                let (user, mechanism) = (&credential.name, mechanism(credential.mechanism));
+                let text = match (earlier, now) {
+                    _ if is_step => format!("{user} gets its old {mechanism} password back"),
+                    (None, _) => format!("user {user} with a {mechanism} password"),
+                    (_, None) => format!("deleted the {mechanism} password of {user}"),
+                    _ => format!("replaced the {mechanism} password of {user}"),
+                };
+                (None, text)
+            }
+            Difference::Other(text) => (None, text.clone()),
+        };
+        match (lines.last_mut(), &subject) {
+            (Some((last_subject, line)), Some(_)) if *last_subject == subject => {
+                *line += &format!("; {text}")
+            }
+            (_, Some(name)) => lines.push((subject.clone(), format!("{name}: {text}"))),
+            (_, None) => lines.push((None, text)),
+        }
     }
     lines
+        .into_iter()
+        .map(|(_, line)| line)
+        .chain(stored_state_texts(policy_changes.into_iter()))
+        .collect()
+}
+
+/// `retention.ms now 5, becomes 7`.
+fn format_value<T: Display>(
+    ValueChange { key, earlier, now }: &ValueChange<T>,
+    is_secret: bool,
+    is_step: bool,
+) -> String {
+    let text = |value: &Option<T>| match value {
+        Some(_) if is_secret => "(secret)".to_owned(),
+        Some(value) => value.to_string(),
+        None => "not set".to_owned(),
+    };
+    let change = match earlier {
+        None if is_step => "is removed".to_owned(),
+        _ => format!("{} {}", if is_step { "becomes" } else { "was" }, text(earlier)),
+    };
+    format!("{key} now {}, {change}", text(now))
 }
 
 fn empty_topics_note(selection: &RestoreSelection, plan: &RestorePlan) -> &'static str {
@@ -181,23 +268,6 @@ fn format_restored_topic(
     let replicas = partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
     let configs: String = configs.iter().map(|(key, value)| format!(", {key} = {value}")).collect();
     format!("{name}: {count}, {} each{configs}", count_text(replicas, "replica"))
-}
-
-/// `orders: retention.ms now 5, becomes 7`.
-fn format_value_changes(
-    ChangeDescription { text, values, before, .. }: &ChangeDescription,
-    verb: &str,
-) -> String {
-    let split_text = values.keys().next().and_then(|name| text.split_once(&format!(": {name}")));
-    let Some((subject, _)) = split_text else { return text.clone() };
-    let value = |(name, value): (&String, &Option<String>)| {
-        let current_value = before.get(name).and_then(Option::as_deref).unwrap_or("not set");
-        match value {
-            Some(value) => format!("{name} now {current_value}, {verb} {value}"),
-            None => format!("{name} (secret)"),
-        }
-    };
-    format!("{subject}: {}", values.iter().map(value).collect::<Vec<_>>().join("; "))
 }
 
 /// Which brokers must start before restored topics have leaders.
@@ -226,12 +296,8 @@ fn format_brokers_to_start(holders: &BTreeMap<BrokerId, RecordHolder>) -> Vec<St
     lines
 }
 
-/// A title and the first of these lines below it.
-pub(super) fn format_list(title: &str, items: &[String]) -> Vec<String> {
-    let mut lines = vec![title.to_owned()];
-    lines.extend(items.iter().take(SHOWN_MAX).map(|item| format!("  {}", escape_line(item))));
-    if items.len() > SHOWN_MAX {
-        lines.push(format!("  and {} more", items.len() - SHOWN_MAX));
-    }
-    lines
+/// A heading with these lines below it.
+pub(super) fn format_list(heading: &str, items: &[String]) -> Vec<String> {
+    let items = items.iter().map(|item| format!("  {}", escape_line(item)));
+    [heading.to_owned()].into_iter().chain(items).collect()
 }

@@ -10,6 +10,7 @@ use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::Decodable;
 
 use crate::client::kafka_client::KafkaClient;
+use crate::client::log_fetcher::LeaderConnection;
 use yakt_core::api::message_schemas::{CONFIGS_RESPONSE, check_response};
 use yakt_core::base::ids::{BrokerId, ConfigKind};
 use yakt_core::rules::configs::ConfigSource;
@@ -34,30 +35,33 @@ pub(crate) struct BrokerFile {
 impl BrokerFile {
     /// Sends the request to this broker.
     pub(super) async fn fetch_from_broker(client: &mut KafkaClient, id: BrokerId) -> Result<Self> {
-        let resource = DescribeConfigsResource::default()
-            .with_resource_type(ConfigKind::Broker as i8)
-            .with_resource_name(id.0.to_string().into())
-            .with_configuration_keys(None);
-        // The synonyms have the value of the file even where a dynamic one hides it.
-        let request = DescribeConfigsRequest::default()
-            .with_resources(vec![resource])
-            .with_include_synonyms(true);
-        let mut body = client.send_without_decoding(VERSION, &request).await?;
+        let mut body = client.send_without_decoding(VERSION, &describe_request(id)).await?;
         ensure!(body.len() <= RESPONSE_BYTES_MAX, "its response is too large");
         // The decoder reserves memory for any length that a response claims.
         check_response(&CONFIGS_RESPONSE, VERSION, &body).context("its response is invalid")?;
-        let mut response = DescribeConfigsResponse::decode(&mut body, VERSION)?;
+        let file = Self::from_response(DescribeConfigsResponse::decode(&mut body, VERSION)?)?;
+        // A YAKt node also responds for registered brokers, without their files.
+        ensure!(file.entries.contains_key("process.roles"), "its address is not that of a broker");
+        Ok(file)
+    }
+
+    /// The file of the active controller.
+    pub(crate) async fn fetch_from_leader(leader: &mut LeaderConnection) -> Result<Self> {
+        Self::from_response(leader.connection.send(&describe_request(leader.id), VERSION).await?)
+    }
+
+    fn from_response(mut response: DescribeConfigsResponse) -> Result<Self> {
         let result = response.results.pop().context("its response is empty")?;
         match ResponseError::try_from_code(result.error_code) {
-            None => Self::from_configs(&result.configs),
+            None => Ok(Self::from_configs(&result.configs)),
             Some(ResponseError::ClusterAuthorizationFailed) => {
-                bail!("the controller's principal needs DescribeConfigs on the cluster")
+                bail!("the user that logs in there needs DescribeConfigs on the cluster")
             }
             Some(error) => bail!("DescribeConfigs failed: {error}"),
         }
     }
 
-    fn from_configs(configs: &[DescribeConfigsResourceResult]) -> Result<Self> {
+    fn from_configs(configs: &[DescribeConfigsResourceResult]) -> Self {
         let unreported_keys = BROKER.iter().map(|key| key.name).collect();
         let mut file = Self { unreported_keys, ..Self::default() };
         for config in configs {
@@ -81,9 +85,7 @@ impl BrokerFile {
                 file.differing_defaults.insert(key.name, default);
             }
         }
-        // A YAKt node also responds for registered brokers, without their files.
-        ensure!(file.entries.contains_key("process.roles"), "its address is not that of a broker");
-        Ok(file)
+        file
     }
 
     /// The keys of the file with their values, without secrets.
@@ -100,4 +102,13 @@ impl BrokerFile {
     pub(crate) fn lacks_key(&self, name: &str) -> bool {
         self.unreported_keys.contains(name)
     }
+}
+
+fn describe_request(id: BrokerId) -> DescribeConfigsRequest {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(ConfigKind::Broker as i8)
+        .with_resource_name(id.0.to_string().into())
+        .with_configuration_keys(None);
+    // The synonyms have the value of the file even where a dynamic one hides it.
+    DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_synonyms(true)
 }

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use axum::extract::{FromRequestParts, Query, State};
 use axum::http::request::Parts;
+use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -67,7 +68,7 @@ impl OffsetOrTime {
         let number =
             trim(text).parse::<Offset>().ok().filter(|number| (0..OFFSET_MAX).contains(number));
         let Some(number) = number else {
-            return Ok((Self::Time(parse_time(text, now, 0)?.time), None));
+            return Ok((Self::Time(parse_time(text, now, &TimeZone::UTC)?.time), None));
         };
         let time = number * 1_000;
         if UNIX_SECONDS.contains(&number) && log_end < number / 2 {
@@ -188,7 +189,7 @@ pub(crate) async fn get_time(
     let zone = parse_zone(query.zone.as_deref().unwrap_or_default());
     let zone = zone
         .ok_or_else(|| HttpError::bad_request("zone must be UTC or an offset such as +01:00."))?;
-    let parse_result = parse_time(&text, context.clock.now(), zone);
+    let parse_result = parse_time(&text, context.clock.now(), &zone);
     let parsed_time = parse_result.map_err(|reason| {
         HttpError::bad_request(format!("{text} is not a valid time: {reason}."))
     })?;

@@ -21,6 +21,7 @@ use std::time::Duration;
 use axum::extract::{Extension, Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
+use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -269,7 +270,7 @@ pub(crate) async fn get_deltas(
             let millis = since_text.parse().ok().filter(|number| !UNIX_SECONDS.contains(number));
             let time = millis.map_or_else(
                 || {
-                    parse_time(since_text, context.clock.now(), 0)
+                    parse_time(since_text, context.clock.now(), &TimeZone::UTC)
                         .map(|parsed_time| parsed_time.time)
                 },
                 Ok,

@@ -2,16 +2,15 @@
 
 use std::sync::LazyLock;
 
+use jiff::Timestamp;
+use jiff::civil::{Date, Time};
+use jiff::tz::{AmbiguousOffset, Offset, TimeZone};
 use regex::{Captures, Regex};
-use time::format_description::well_known::Rfc3339;
-use time::{Date, Month, OffsetDateTime, Time};
 
 use super::durations::read_duration;
 use crate::base::ids::Millis;
 use crate::base::text::normalization::trim;
 
-const MINUTE_MS: Millis = 60_000;
-const DAY_MS: Millis = 86_400_000;
 /// Smaller numbers are not Unix times: this is September 2001 in seconds.
 const UNIX_SECONDS_MIN: i64 = 1_000_000_000;
 /// From here on, a Unix time is in milliseconds: March 1973, and not the year 5138.
@@ -19,7 +18,7 @@ const UNIX_MILLIS_MIN: i64 = 100_000_000_000;
 /// Larger numbers are microseconds or nanoseconds.
 const UNIX_MILLIS_MAX: i64 = 100_000_000_000_000;
 /// The longest interval between two leap years.
-const LEAP_YEARS_APART_MAX: i32 = 8;
+const LEAP_YEARS_APART_MAX: i16 = 8;
 
 const MONTHS: [&str; 12] = [
     "january",
@@ -68,9 +67,9 @@ pub struct TypedTime {
     pub uses_default_zone: bool,
 }
 
-/// Parses a time. Text without a zone is in `zone_minutes` east of UTC. A time of day without a date, or a date without
-/// a year, is the last one that has begun.
-pub fn parse_time(text: &str, now: Millis, zone_minutes: i32) -> Result<TypedTime, String> {
+/// Parses a time. Text without a zone is in `default_zone`. A time of day without a date, or a date without a year,
+/// is the last one that has begun.
+pub fn parse_time(text: &str, now: Millis, default_zone: &TimeZone) -> Result<TypedTime, String> {
     let text = trim(text).split_whitespace().collect::<Vec<_>>().join(" ");
     let lowercase = text.to_ascii_lowercase();
     let absolute = |time| TypedTime { time, is_relative: false, uses_default_zone: false };
@@ -91,12 +90,9 @@ pub fn parse_time(text: &str, now: Millis, zone_minutes: i32) -> Result<TypedTim
     if let Some(ms) = read_duration_in_words(&text, &lowercase)? {
         return Ok(relative(ms));
     }
-    if let Ok(datetime) = OffsetDateTime::parse(&text, &Rfc3339) {
-        return Ok(absolute(datetime.unix_timestamp_nanos().div_euclid(1_000_000) as Millis));
-    }
     let extended_text = COMPACT.replace(&lowercase, "$1-$2-$3 $4:$5:$6");
     let extended_text = FULL_HOUR.replace(&extended_text, "${1}${2}:00 ${3}${4}");
-    parse_calendar_time(&LOST_PLUS.replace(&extended_text, "${1}${3}+${2}${4}"), now, zone_minutes)
+    parse_calendar_time(&LOST_PLUS.replace(&extended_text, "${1}${3}+${2}${4}"), now, default_zone)
 }
 
 /// The distance from now in `last week`, `past 2 hours` or `an hour ago`; `None`: the text has another form.
@@ -113,13 +109,13 @@ fn read_duration_in_words(text: &str, lowercase: &str) -> Result<Option<Millis>,
     }
 }
 
-/// Parses a zone such as `Z`, `UTC`, `+01:00` or `UTC-5`, and returns its minutes east of UTC.
-pub fn parse_zone(text: &str) -> Option<i32> {
+/// Parses a zone such as `Z`, `UTC`, `+01:00` or `UTC-5`.
+pub fn parse_zone(text: &str) -> Option<TimeZone> {
     let text = text.to_ascii_lowercase();
     let offset =
         ["utc", "gmt", "z"].iter().find_map(|prefix| text.strip_prefix(prefix)).unwrap_or(&text);
     if offset.is_empty() {
-        return Some(0);
+        return Some(TimeZone::UTC);
     }
     let digits = offset.strip_prefix(['+', '-', ' '])?;
     let (hours, minutes) = match digits.split_once(':') {
@@ -129,7 +125,8 @@ pub fn parse_zone(text: &str) -> Option<i32> {
     };
     let (hours, minutes) = (hours.parse::<u8>().ok()?, minutes.parse::<u8>().ok()?);
     let sign = if offset.starts_with('-') { -1 } else { 1 };
-    (hours < 24 && minutes < 60).then(|| sign * (i32::from(hours) * 60 + i32::from(minutes)))
+    let seconds = sign * (i32::from(hours) * 3_600 + i32::from(minutes) * 60);
+    Offset::from_seconds(seconds).ok().filter(|_| hours < 24 && minutes < 60).map(TimeZone::fixed)
 }
 
 fn invalid_time_error() -> String {
@@ -151,52 +148,70 @@ fn parse_unix_time(text: &str) -> Option<Result<Millis, String>> {
 }
 
 /// A date, a time of day, or both, in lowercase.
-fn parse_calendar_time(text: &str, now: Millis, default_zone: i32) -> Result<TypedTime, String> {
-    let (day, clock_ms, zone) = match CLOCK.captures(text) {
+fn parse_calendar_time(
+    text: &str,
+    now: Millis,
+    default_zone: &TimeZone,
+) -> Result<TypedTime, String> {
+    let (day, clock, typed_zone) = match CLOCK.captures(text) {
         Some(captures) => {
             let text_before = captures["before"].trim_end_matches('t');
             let zone = captures
                 .name("zone")
                 .map(|capture| parse_zone(capture.as_str()).ok_or_else(invalid_time_error));
-            let clock_ms = parse_time_of_day(&captures).ok_or_else(invalid_time_error)?;
-            (format!("{text_before}{}", &captures["after"]), clock_ms, zone.transpose()?)
+            let clock = parse_time_of_day(&captures).ok_or_else(invalid_time_error)?;
+            (format!("{text_before}{}", &captures["after"]), Some(clock), zone.transpose()?)
         }
         None if text.is_empty() => return Err(invalid_time_error()),
-        None => (text.to_owned(), 0, None),
+        None => (text.to_owned(), None, None),
     };
-    let zone_ms = Millis::from(zone.unwrap_or(default_zone)) * MINUTE_MS;
-    let today = OffsetDateTime::from_unix_timestamp((now + zone_ms).div_euclid(1_000));
-    let today = today.map_err(|_| invalid_time_error())?.date();
-    let timestamp_on =
-        |date: Date| date.midnight().assume_utc().unix_timestamp() * 1_000 + clock_ms - zone_ms;
+    let zone = typed_zone.as_ref().unwrap_or(default_zone);
+    let now = zone.to_datetime(Timestamp::from_millisecond(now).map_err(|_| invalid_time_error())?);
+    let today = now.date();
+    let yesterday = today.yesterday().map_err(|_| invalid_time_error())?;
     let words = day.split([' ', ',']).filter(|word| {
         !["", "at"].contains(word) && find_name_by_prefix(&WEEKDAYS, word).is_none()
     });
-    let time = match words.collect::<Vec<_>>()[..] {
+    let date = match words.collect::<Vec<_>>()[..] {
         // A weekday alone is not a date.
         [] if !day.trim().is_empty() => return Err(invalid_time_error()),
-        [] if timestamp_on(today) > now => timestamp_on(today) - DAY_MS,
-        [] | ["today"] => timestamp_on(today),
-        ["yesterday"] => timestamp_on(today) - DAY_MS,
-        [date] => timestamp_on(parse_numeric_date(date)?),
-        ref words => timestamp_on(parse_named_date(words, today)?),
+        [] if clock > Some(now.time()) => yesterday,
+        [] | ["today"] => today,
+        ["yesterday"] => yesterday,
+        [date] => parse_numeric_date(date)?,
+        ref words => parse_named_date(words, today)?,
     };
-    Ok(TypedTime { time, is_relative: false, uses_default_zone: zone.is_none() })
+    let time = instant_in_zone(date, clock, zone)?;
+    Ok(TypedTime { time, is_relative: false, uses_default_zone: typed_zone.is_none() })
 }
 
-/// Milliseconds since midnight.
-fn parse_time_of_day(captures: &Captures<'_>) -> Option<Millis> {
+/// Without `clock`, the beginning of the day. A time that a change of the clocks skips or repeats is an error.
+fn instant_in_zone(date: Date, clock: Option<Time>, zone: &TimeZone) -> Result<Millis, String> {
+    let datetime = date.to_datetime(clock.unwrap_or_default());
+    let instant = zone.to_ambiguous_timestamp(datetime);
+    if let AmbiguousOffset::Gap { before, after } | AmbiguousOffset::Fold { before, after } =
+        instant.offset()
+        && clock.is_some()
+    {
+        return Err(format!(
+            "the clocks change at {}, so that time is ambiguous: add {before} or {after}",
+            datetime.strftime("%F %R")
+        ));
+    }
+    instant.compatible().map(Timestamp::as_millisecond).map_err(|_| invalid_time_error())
+}
+
+fn parse_time_of_day(captures: &Captures<'_>) -> Option<Time> {
     let number =
-        |name| captures.name(name).map_or(Some(0), |capture| capture.as_str().parse::<u8>().ok());
+        |name| captures.name(name).map_or(Some(0), |capture| capture.as_str().parse::<i8>().ok());
     let hour = match (number("hour")?, captures.name("half").map(|capture| capture.as_str())) {
         (hour, None) => hour,
         (hour @ 1..=12, Some(half)) => hour % 12 + if half == "pm" { 12 } else { 0 },
         _ => return None,
     };
     let fraction = captures.name("fraction").map_or("", |capture| capture.as_str());
-    let millis = format!("{fraction:0<3.3}").parse().ok()?;
-    let time = Time::from_hms_milli(hour, number("minute")?, number("second")?, millis).ok()?;
-    Millis::try_from((time - Time::MIDNIGHT).whole_milliseconds()).ok()
+    let nanoseconds = format!("{fraction:0<9.9}").parse().ok()?;
+    Time::new(hour, number("minute")?, number("second")?, nanoseconds).ok()
 }
 
 /// `2026-12-26`, `26.12.2026`, and `12/26/2026` or `26/12/2026` if only one number can be the month.
@@ -204,7 +219,7 @@ fn parse_numeric_date(text: &str) -> Result<Date, String> {
     let ambiguous_date_error =
         || format!("{text} is ambiguous: write a date as 2026-12-26, and a time as 06:14");
     let parts: Vec<_> = text.split(['-', '/', '.']).collect();
-    let numbers: Option<Vec<u16>> = parts.iter().map(|part| part.parse().ok()).collect();
+    let numbers: Option<Vec<i16>> = parts.iter().map(|part| part.parse().ok()).collect();
     let is_year = |index: usize| parts[index].len() == 4;
     let (year, month, day) = match numbers.ok_or_else(invalid_time_error)?[..] {
         [year, month, day] if is_year(0) => (year, month, day),
@@ -215,8 +230,7 @@ fn parse_numeric_date(text: &str) -> Result<Date, String> {
         [_, _] | [_, _, _] => return Err(ambiguous_date_error()),
         _ => return Err(invalid_time_error()),
     };
-    calendar_date(year.into(), month.into(), day)
-        .ok_or_else(|| format!("{text} is not a day of the calendar"))
+    calendar_date(year, month, day).ok_or_else(|| format!("{text} is not a day of the calendar"))
 }
 
 /// `26 dec` or `dec 26`, with or without a year.
@@ -242,7 +256,7 @@ fn parse_named_date(words: &[&str], today: Date) -> Result<Date, String> {
     };
     let day_and_month = |day: &str, month| {
         let day = Some(day.trim_end_matches('.')).filter(|day| day.len() <= 2)?;
-        Some((day.parse().ok()?, find_name_by_prefix(&MONTHS, month)? + 1))
+        Some((day.parse().ok()?, i16::try_from(find_name_by_prefix(&MONTHS, month)? + 1).ok()?))
     };
     let parsed_day_month =
         day_and_month(first_word, second_word).or_else(|| day_and_month(second_word, first_word));
@@ -263,9 +277,8 @@ fn find_name_by_prefix(names: &[&str], word: &str) -> Option<usize> {
     names.iter().position(|name| word.len() >= 3 && name.starts_with(word))
 }
 
-fn calendar_date(year: i32, month: usize, day: u16) -> Option<Date> {
-    let month = Month::try_from(u8::try_from(month).ok()?).ok()?;
-    Date::from_calendar_date(year, month, day.try_into().ok()?).ok()
+fn calendar_date(year: i16, month: i16, day: i16) -> Option<Date> {
+    Date::new(year, month.try_into().ok()?, day.try_into().ok()?).ok()
 }
 
 #[cfg(test)]
@@ -277,6 +290,26 @@ mod tests {
 
     /// Saturday, 2026-12-26T06:24:00Z.
     const NOW: Millis = 1_798_266_240_000;
+
+    /// Reads a time in the zone that is this many minutes east of UTC.
+    fn parse_time(text: &str, now: Millis, zone_minutes: i32) -> Result<TypedTime, String> {
+        super::parse_time(
+            text,
+            now,
+            &Offset::from_seconds(60 * zone_minutes).unwrap().to_time_zone(),
+        )
+    }
+
+    #[test]
+    fn time_has_the_offset_of_its_own_day() {
+        let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        let read = |text| super::parse_time(text, NOW, &berlin).map(|typed| utc(typed.time));
+        assert_eq!(read("2026-12-01 12:00").unwrap(), "2026-12-01T11:00:00Z");
+        assert_eq!(read("2026-07-01 12:00").unwrap(), "2026-07-01T10:00:00Z");
+        assert_eq!(read("2026-10-25 02:30 +01").unwrap(), "2026-10-25T01:30:00Z");
+        assert!(read("2026-10-25 02:30").unwrap_err().ends_with("ambiguous: add +02 or +01"));
+        assert!(read("2026-03-29 02:30").unwrap_err().ends_with("ambiguous: add +01 or +02"));
+    }
 
     #[track_caller]
     fn assert_parses_to(zone_minutes: i32, expected: &str, texts: &[&str]) {

@@ -1,7 +1,7 @@
 //! Asks each row of the table of stored features every question, with its state in either place.
 
-use super::{RestorePlan, RestoreSelection};
-use crate::admin::backup::DeletedTopics;
+use super::RestoreSelection;
+use super::tests::plan_between;
 use yakt_core::base::ids::Uuid;
 use yakt_core::base::ids::{BrokerId, ConfigResource};
 use yakt_core::describe::diff_states;
@@ -152,27 +152,13 @@ fn restore_brings_back_only_the_policy() {
     let selection = RestoreSelection { configs: true, ..RestoreSelection::default() };
     for_each_row_and_place(|example, backup| {
         let mut cluster = new_cluster();
-        let plan = RestorePlan::from_backup(
-            &backup.image,
-            &cluster.image,
-            &DeletedTopics::default(),
-            &selection,
-            0,
-        )
-        .unwrap();
-        assert!(plan.configs.is_empty(), "{plan:?}");
-        assert_eq!(plan.is_empty(), !example.is_restored, "{plan:?}");
-        cluster.image = plan.image_with_configs(&cluster.image);
+        let plan = plan_between(&backup.image, &cluster.image, &selection);
+        assert!(plan.config_steps(true).is_empty(), "{plan:?}");
+        assert_eq!(plan.has_steps(true), example.is_restored, "{plan:?}");
+        cluster.image = plan.image_with_configs(&cluster.image, false);
         assert_eq!((example.is_in_effect)(&cluster), example.is_restored, "{plan:?}");
-        let plan = RestorePlan::from_backup(
-            &backup.image,
-            &cluster.image,
-            &DeletedTopics::default(),
-            &selection,
-            0,
-        )
-        .unwrap();
-        assert!(plan.is_empty(), "{plan:?}");
+        let plan = plan_between(&backup.image, &cluster.image, &selection);
+        assert!(!plan.has_steps(true), "{plan:?}");
     });
 }
 
@@ -274,14 +260,7 @@ fn plan_names_the_topics_that_lose_their_protection() {
         ("topics", "a|c", &[]),
     ] {
         let backup = cluster(field, value).image;
-        let plan = RestorePlan::from_backup(
-            &backup,
-            &current.image,
-            &DeletedTopics::default(),
-            &selection,
-            0,
-        )
-        .unwrap();
+        let plan = plan_between(&backup, &current.image, &selection);
         assert_eq!(plan.unprotected_topics(&current.image), expected, "{field}={value}");
     }
 }

@@ -309,7 +309,7 @@ impl ModelCluster {
             topics: Some(["t".to_owned()].into()),
             ..RestoreSelection::default()
         };
-        RestorePlan::from_history(
+        RestorePlan::of_deleted_topics(
             &self.controller.image,
             &self.deleted_topics,
             &selection,
