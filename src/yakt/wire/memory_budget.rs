@@ -147,7 +147,7 @@ impl MemoryReservation {
                     .filter(|available_bytes| *available_bytes >= reserved_bytes)
             };
             let available_bytes = &self.budget.available_bytes;
-            if available_bytes.fetch_update(Ordering::AcqRel, Ordering::Acquire, take).is_err() {
+            if available_bytes.try_update(Ordering::AcqRel, Ordering::Acquire, take).is_err() {
                 return false;
             }
             self.charged_bytes = used_bytes;
