@@ -23,6 +23,7 @@ mod openapi;
 mod query_parameters;
 mod unsupported_query_params;
 mod query_warnings;
+mod read_confirmation;
 mod response;
 mod connection_activity;
 mod connections;
@@ -31,19 +32,22 @@ mod deferred_response;
 mod held_responses;
 mod open_connections;
 mod paced_body;
+mod page_cursor;
+mod unread_body;
 mod site_check;
 mod size_measurement;
 mod turn_queue;
 mod unknown_routes;
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Context;
 use axum::Router;
-use axum::extract::{Request, State};
-use axum::http::Extensions;
+use axum::extract::{MatchedPath, Request, State};
+use axum::http::{Extensions, Method};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post, put};
@@ -81,7 +85,8 @@ use auth::authorization::RouteAccess;
 use auth::authorization::RouteAccess::{Cluster, Each, Nothing, OptionalLogin};
 use connections::HttpAcceptor;
 use openapi::Route;
-use response::HttpError;
+use read_confirmation::ReadRule::{Confirmed, History, Unconfirmed};
+use read_confirmation::{ReadConfirmations, ReadRule};
 use unsupported_query_params::QueryCheck;
 
 /// Each caller gets the changes that it may describe.
@@ -93,6 +98,7 @@ const SECRETS: RouteAccess = Cluster(ApiKey::FetchSnapshot, Alter);
 fn all_routes() -> Vec<Route> {
     vec![
         Route::get("/get_node_info", Cluster(ApiKey::DescribeQuorum, Describe), get(legacy::endpoints::get_node_info))
+            .with_read_rule(Unconfirmed)
             .with_description("This node: its address, role, leader and term.")
             .with_response_type::<legacy::endpoints::NodeInfo>(),
         Route::post("/register_broker", Cluster(ApiKey::BrokerRegistration, ClusterAction), post(legacy::endpoints::register_broker))
@@ -173,28 +179,34 @@ fn all_routes() -> Vec<Route> {
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::deltas::Deltas>(),
         Route::get("/v1/audit", CHANGES, get(history::audit_trail::get_audit))
+            .with_read_rule(History)
             .with_description("The audit trail: who changed what.")
             .with_query::<history::audit_trail::AuditQuery>()
             .with_response_type::<history::audit_trail::AuditJson>()
             .with_csv_format(csv_format::AUDIT),
         Route::get("/v1/watch", CHANGES, get(history::watch_stream::get_watch_stream))
+            .with_read_rule(History)
             .with_description("New audit entries as server-sent events: hello, change, quorum, reset.")
             .with_query::<history::watch_stream::WatchQuery>()
             .with_bytes_response("text/event-stream"),
         Route::get("/v1/diff", CHANGES, get(history::diff::get_diff))
+            .with_read_rule(History)
             .with_description("The differences between the states at two moments.")
             .with_query::<history::diff::DiffQuery>()
             .with_required_names(&["from"])
             .with_response_type::<history::diff::DiffJson>(),
         Route::get("/v1/timeline", CHANGES, get(history::change_histogram::get_timeline))
+            .with_read_rule(History)
             .with_description("The number of changes over time.")
             .with_query::<history::change_histogram::TimelineQuery>()
             .with_response_type::<history::change_histogram::TimelineJson>(),
         Route::get("/v1/time", Cluster(ApiKey::DescribeCluster, Describe), get(history::offset_or_time::get_time))
+            .with_read_rule(Unconfirmed)
             .with_description("The time that a text means, in the forms that all routes and commands take.")
             .with_query::<history::offset_or_time::TimeQuery>()
             .with_response_type::<history::offset_or_time::TimeJson>(),
         Route::get("/v1/quorum", Cluster(ApiKey::DescribeQuorum, Describe), get(v1::cluster_quorum_snapshots::get_quorum))
+            .with_read_rule(Unconfirmed)
             .with_description("The quorum as this node sees it; only the leader knows all log positions.")
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::cluster_quorum_snapshots::QuorumJson>(),
@@ -203,6 +215,7 @@ fn all_routes() -> Vec<Route> {
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::cluster_quorum_snapshots::ClusterJson>(),
         Route::get("/v1/health", Cluster(ApiKey::DescribeCluster, Describe), get(v1::cluster_health::get_health))
+            .with_read_rule(Unconfirmed)
             .with_description("The problems of the cluster, the most urgent ones first.")
             .with_response_type::<v1::cluster_health::ClusterHealthJson>(),
         Route::get("/v1/brokers", Cluster(ApiKey::DescribeCluster, Describe), get(v1::describe_brokers_acls_users::get_brokers))
@@ -360,6 +373,7 @@ fn all_routes() -> Vec<Route> {
             .with_query::<v1::dry_run::DryRun>()
             .with_response_type::<PolicyReport>(),
         Route::post("/v1/snapshots", SECRETS, post(v1::cluster_quorum_snapshots::create_snapshot))
+            .with_read_rule(Confirmed)
             .with_description("Makes a snapshot of the state as it is now.")
             .with_query::<v1::dry_run::DryRun>()
             .with_response_type::<v1::cluster_quorum_snapshots::SnapshotJson>(),
@@ -370,9 +384,11 @@ fn all_routes() -> Vec<Route> {
             .with_required_names(&["api", "request"])
             .with_response_type::<v1::dry_run::PlanJson>(),
         Route::get("/v1/snapshots", SECRETS, get(v1::cluster_quorum_snapshots::list_snapshots))
+            .with_read_rule(Unconfirmed)
             .with_description("The available snapshots, oldest first.")
             .with_response_type::<v1::cluster_quorum_snapshots::SnapshotsJson>(),
         Route::get("/v1/snapshots/{id}", SECRETS, get(v1::cluster_quorum_snapshots::download_snapshot))
+            .with_read_rule(Unconfirmed)
             .with_description(
                 "A snapshot as a Kafka checkpoint file. It contains credentials: 403 if \
                  yakt.http.writes is false, or if no authorizer is set and the user who has logged \
@@ -380,15 +396,19 @@ fn all_routes() -> Vec<Route> {
             )
             .with_bytes_response("application/octet-stream"),
         Route::get("/healthz", Nothing, get(health::get_healthz))
+            .with_read_rule(Unconfirmed)
             .with_description("Liveness: whether the process responds.")
             .with_response_type::<health::Health>(),
         Route::get("/readyz", Nothing, get(health::get_readyz))
+            .with_read_rule(Unconfirmed)
             .with_description("Readiness: 200 if this node has a live quorum and is caught up; else 503.")
             .with_response_type::<health::Health>(),
         Route::get("/metrics", OptionalLogin, get(metrics_page::get_metrics))
+            .with_read_rule(Unconfirmed)
             .with_description("Metrics for Prometheus.")
             .with_bytes_response("text/plain"),
         Route::get("/openapi.json", Nothing, get(openapi::get_openapi_document))
+            .with_read_rule(Unconfirmed)
             .with_description("This document.")
             .with_bytes_response("application/json"),
     ]
@@ -424,7 +444,14 @@ fn build_router(
 ) -> Router {
     let document = Arc::new(openapi::openapi_document(&routes));
     let authenticator = Arc::new(authenticator);
+    let mut read_rules = BTreeMap::new();
     for route in routes {
+        for path in &route.paths {
+            read_rules
+                .entry(*path)
+                .or_insert_with(Vec::new)
+                .push((route.method, route.read_rule()));
+        }
         let check = Arc::new(route.query_check());
         let Route { paths, handler, access, .. } = route;
         // The access check comes before the check of the query.
@@ -447,7 +474,12 @@ fn build_router(
     }
     let mut extensions = shared_extensions(&context);
     extensions.insert(document);
-    let shared = Arc::new(RouterShared { context: context.clone(), extensions });
+    let shared = Arc::new(RouterShared {
+        context: context.clone(),
+        extensions,
+        read_rules,
+        confirmations: ReadConfirmations::default(),
+    });
     router
         .fallback(unknown_routes::refuse_path)
         .method_not_allowed_fallback(unknown_routes::refuse_method)
@@ -463,6 +495,23 @@ fn build_router(
 struct RouterShared {
     context: HttpContext,
     extensions: Extensions,
+    /// By path, for each method.
+    read_rules: BTreeMap<&'static str, Vec<(&'static str, ReadRule)>>,
+    confirmations: ReadConfirmations,
+}
+
+impl RouterShared {
+    /// The pages of the console and the errors for unknown routes show no state.
+    fn read_rule(&self, request: &Request) -> ReadRule {
+        let method =
+            if request.method() == Method::HEAD { "get" } else { request.method().as_str() };
+        let rules = request
+            .extensions()
+            .get::<MatchedPath>()
+            .and_then(|path| self.read_rules.get(path.as_str()));
+        let rule = rules.into_iter().flatten().find(|(name, _)| name.eq_ignore_ascii_case(method));
+        rule.map_or(Unconfirmed, |(_, rule)| *rule)
+    }
 }
 
 /// The caches and queues of the handlers. They have no layers of their own, because axum clones all
@@ -486,22 +535,24 @@ fn shared_extensions(context: &HttpContext) -> Extensions {
     extensions
 }
 
-/// Runs for every request: refuses pages of other sites, waits for the leader if `consistent=true`, and adds
-/// the headers that name the state of the response.
+/// Runs for every request: refuses pages of other sites, lets the leader confirm a read, and adds the headers that name the
+/// state of the response. The confirmation comes before the login, so that passwords and ACLs are current too.
 async fn request_middleware(
     shared: Arc<RouterShared>,
     mut request: Request,
     next_handler: Next,
 ) -> Response {
     let context = &shared.context;
-    request.extensions_mut().extend(shared.extensions.clone());
-    // If a response names no state, the state before the request counts, so that a client that continues from
+    let mut admission = site_check::reject_cross_site_request(&request);
+    if admission.is_ok() {
+        let rule = shared.read_rule(&request);
+        admission = shared.confirmations.confirm_request(context, rule, &mut request).await;
+    }
+    // If a response names no state, the state before the handler counts, so that a client that continues from
     // there misses nothing.
     let stamp = response::end_stamp(&context.current_state().image);
-    let query = request.uri().query().unwrap_or_default();
-    let consistency_result = site_check::reject_cross_site_request(&request)
-        .map(|()| unsupported_query_params::is_consistent_read_requested(query));
-    let response = match catch_up_if_consistent(context, consistency_result).await {
+    request.extensions_mut().extend(shared.extensions.clone());
+    let response = match admission {
         Ok(()) => next_handler.run(request).await,
         Err(error) => error.into_response(),
     };
@@ -509,16 +560,6 @@ async fn request_middleware(
         response::set_state_headers(response.headers_mut(), stamp);
         response
     })
-}
-
-async fn catch_up_if_consistent(
-    context: &HttpContext,
-    is_consistent: Result<bool, HttpError>,
-) -> Result<(), HttpError> {
-    if is_consistent? {
-        context.catch_up_with_leader().await?;
-    }
-    Ok(())
 }
 
 /// The HTTP listeners of a node.

@@ -8,7 +8,7 @@ use crate::base::ids::{Millis, Offset, Stamp};
 use super::Image;
 use super::offset_times::TIME_CORRECTION_MIN_MS;
 
-/// For this long after a recovery, a program may still return with an offset of the lost log.
+/// Recoveries within this time share their stored offset, by which releases up to 0.7.0 judge cursors.
 const RECENT_RECOVERY_MS: Millis = 24 * 60 * 60 * 1000;
 /// Most periods of corrected timestamps that are kept; the oldest are removed first.
 const PERIODS_MAX: usize = 16;
@@ -80,12 +80,6 @@ impl TimelineBreaks {
 }
 
 impl Image {
-    /// A record that a recovery wrote within the last day of the log. The log that it replaced may have used all offsets
-    /// from the start of that record's epoch on.
-    pub fn recent_recovery(&self) -> Option<Stamp> {
-        self.timeline_breaks.recent_recovery(self.last_timestamp)
-    }
-
     /// The time of the last recovery, however long ago.
     pub fn last_recovery_time(&self) -> Option<Millis> {
         self.timeline_breaks.recovery.map(|stamp| stamp.time)
@@ -131,17 +125,15 @@ mod tests {
     }
 
     #[test]
-    fn recovery_is_recent_for_a_day_and_survives_a_snapshot() {
+    fn last_recovery_survives_a_snapshot() {
         let mut image = Image::default();
         write_no_ops(&mut image, &[NOW - HOUR]);
-        assert_eq!(image.recent_recovery(), None);
+        assert_eq!(image.last_recovery_time(), None);
         recover(&mut image, NOW);
         recover(&mut image, NOW + HOUR);
         let mut image = reloaded(&image);
-        write_no_ops(&mut image, &[NOW + 24 * HOUR]);
-        assert_eq!(image.recent_recovery(), Some(Stamp { offset: 1, time: NOW + HOUR }));
         write_no_ops(&mut image, &[NOW + 25 * HOUR]);
-        assert_eq!(image.recent_recovery(), None);
+        assert_eq!(image.timeline_breaks.recovery, Some(Stamp { offset: 1, time: NOW + HOUR }));
         assert!(image.is_ambiguous_time(NOW + HOUR - 1) && !image.is_ambiguous_time(NOW + HOUR));
     }
 

@@ -8,7 +8,7 @@ use clap::Args;
 use serde_json::Value;
 
 use super::cluster_args::ConnectionArgs;
-use super::history_source::{HistorySource, print_warning};
+use super::history_source::{ConsistencyArgs, HistorySource, print_warning};
 use super::nonblocking_stderr::StderrLog;
 use super::stdout_lines::{Lines, StdoutClosed, error_text};
 use super::time_option::TimeOption;
@@ -50,6 +50,8 @@ pub(super) struct DiffArgs {
     /// Print JSON, one object per line.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    consistency: ConsistencyArgs,
     #[command(flatten)]
     connection: ConnectionArgs,
 }
@@ -98,6 +100,7 @@ fn compare_states(args: &DiffArgs) -> anyhow::Result<bool> {
         Some(since_option) => match block_on_multi_thread(HistorySource::open(
             args.from.as_deref().or(addresses),
             args.connection.command_config(),
+            args.consistency,
         ))?? {
             HistorySource::Http(client) => {
                 moment = block_on_multi_thread(read_from_node(

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::Result;
+use clap::{ArgAction, Args};
 
 use super::{load_settings, print_to_stderr};
 use crate::admin::inspect::MetadataSource;
@@ -12,6 +13,13 @@ use crate::client::kafka_client::BootstrapControllers;
 use crate::format::directory_locks::lock_owner;
 use yakt_core::base::text::escaping::escape_line;
 use yakt_core::settings::Settings;
+
+#[derive(Clone, Copy, Debug, Args)]
+pub(super) struct ConsistencyArgs {
+    /// false: read the history of a running controller even if no leader confirms that it is complete.
+    #[arg(long, value_name = "true|false", default_value_t = true, action = ArgAction::Set, hide_possible_values = true)]
+    consistent: bool,
+}
 
 pub(super) enum HistorySource {
     /// A running node. Only HTTP tells who made a change.
@@ -27,14 +35,16 @@ impl HistorySource {
     pub(super) async fn open(
         location: Option<&str>,
         command_config: Option<&Path>,
+        ConsistencyArgs { consistent }: ConsistencyArgs,
     ) -> Result<Self> {
-        let source = Box::pin(Self::find(location, command_config)).await?;
-        if let Self::Http(client) = &source
-            && client.withholds_login()
-        {
+        let client = match Box::pin(Self::find(location, command_config)).await? {
+            Self::Http(client) => client,
+            source => return Ok(source),
+        };
+        if client.withholds_login() {
             print_warning(&format!("{client} is asked as User:ANONYMOUS: {WITHHELD_LOGIN_TEXT}"));
         }
-        Ok(source)
+        Ok(Self::Http(Box::new(client.with_consistency(consistent))))
     }
 
     async fn find(location: Option<&str>, command_config: Option<&Path>) -> Result<Self> {

@@ -76,8 +76,10 @@ pub(super) fn run_policy(args: &PolicyArgs) -> anyhow::Result<()> {
     let is_dry_run = !args.yes && !matches!(action, PolicyAction::Protect(_));
     // Whether a rule still protects an unprotected topic is read from the list of protected topics.
     let is_long = args.all || args.json || matches!(action, PolicyAction::Unprotect(_));
-    let listing =
-        PolicyListing { topic: None, skip: 0, limit: if is_long { LISTED_MAX } else { SHOWN_MAX } };
+    let listing = PolicyListing {
+        limit: if is_long { LISTED_MAX } else { SHOWN_MAX },
+        ..PolicyListing::default()
+    };
     let request = PolicyRequest { action: action.clone(), is_dry_run, listing: Some(listing) };
     let report =
         block_on(maintenance::change_policy(&args.cluster.bootstrap_controllers()?, request))??;

@@ -112,10 +112,10 @@ fn collect_parts(cluster: &ClusterArgs) -> Vec<(&'static str, Result<String>)> {
         ("Versions", Ok(with_source("this command and its host", &format_versions()))),
         ("Configuration", format_configuration(cluster).map(|it| with_source(local_source, &it))),
         ("Status", status.map(|text| with_source(status_source, &text))),
-        ("Cluster", json_text("/v1/cluster")),
+        ("Cluster", json_text("/v1/cluster?consistent=false")),
         ("Quorum", json_text("/v1/quorum")),
-        ("Brokers", json_text("/v1/brokers")),
-        ("Dynamic defaults", json("/v1/brokers/default/configs", format_defaults)),
+        ("Brokers", json_text("/v1/brokers?consistent=false")),
+        ("Dynamic defaults", json("/v1/brokers/default/configs?consistent=false", format_defaults)),
         ("Metrics", metrics),
     ]
 }
@@ -133,7 +133,8 @@ struct HttpSource {
 
 impl HttpSource {
     fn identify(client: HttpClient) -> Self {
-        let cluster = block_on(client.request_json(Method::GET, "/v1/cluster")).flatten();
+        let cluster =
+            block_on(client.request_json(Method::GET, "/v1/cluster?consistent=false")).flatten();
         let node_id = cluster.ok().and_then(|cluster| cluster["node_id"].as_i64());
         Self { client, node_id: node_id.filter(|id| *id >= 0) }
     }

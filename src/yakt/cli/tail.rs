@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::block_on_multi_thread;
 use super::cluster_args::ConnectionArgs;
-use super::history_source::{HistorySource, print_warning};
+use super::history_source::{ConsistencyArgs, HistorySource, print_warning};
 use super::log_start::LogStartCheck;
 use super::stdout_lines::{Lines, wait_until_closed};
 use super::time_option::TimeOption;
@@ -46,6 +46,8 @@ pub(super) struct TailArgs {
     /// Print JSON as /v1/audit returns it, one object per line.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    consistency: ConsistencyArgs,
     #[command(flatten)]
     connection: ConnectionArgs,
     #[command(flatten)]
@@ -142,7 +144,11 @@ pub(super) fn run_tail(args: &TailArgs) -> anyhow::Result<()> {
     let mut printer = Printer { stdout_lines: Lines::new(), is_json: args.json };
     let addresses = args.connection.bootstrap_controller.as_deref();
     let location = args.at.as_deref().or(args.config.as_deref()).or(addresses);
-    match block_on_multi_thread(HistorySource::open(location, args.connection.command_config()))?? {
+    match block_on_multi_thread(HistorySource::open(
+        location,
+        args.connection.command_config(),
+        args.consistency,
+    ))?? {
         HistorySource::Http(client) => tail_node(args, &client, &mut printer),
         HistorySource::Apache(controllers) => tail_apache(args, &controllers, &mut printer),
         HistorySource::Log(source) => {
@@ -243,7 +249,7 @@ fn tail_apache(
 fn tail_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> anyhow::Result<()> {
     args.filter
         .parameters()
-        .filter_map(|(name, value)| ChangeFilter::unknown_value_warning(name, value))
+        .filter_map(|(name, value)| ChangeFilter::unknown_value_text(name, value))
         .for_each(|warning| print_warning(&warning));
     let filter = ChangeFilter::from_query(&args.filter.query())?;
     // Records identify topics by id. A file without the beginning of the log does not name all of them.

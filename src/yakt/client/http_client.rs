@@ -41,6 +41,8 @@ pub(crate) struct HttpClient {
     listener: HttpListener,
     security: ConnectionSecurity,
     credentials: Option<HttpClientCredentials>,
+    /// Whether each request has `consistent=false`.
+    accepts_unconfirmed_state: bool,
 }
 
 /// How to log in, besides a certificate.
@@ -80,7 +82,12 @@ impl HttpClient {
         security: ConnectionSecurity,
         credentials: Option<HttpClientCredentials>,
     ) -> Self {
-        Self { listener, security, credentials }
+        Self { listener, security, credentials, accepts_unconfirmed_state: false }
+    }
+
+    /// This client, but if `is_consistent` is false, its reads need no leader, and may be outdated.
+    pub(crate) fn with_consistency(self, is_consistent: bool) -> Self {
+        Self { accepts_unconfirmed_state: !is_consistent, ..self }
     }
 
     /// A copy of this client without user and token.
@@ -127,6 +134,12 @@ impl HttpClient {
 
     async fn send(&self, method: Method, path: &str) -> Result<Response<Incoming>> {
         let _pending = AwaitedResponse::begin_at(self);
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let path = &if self.accepts_unconfirmed_state {
+            format!("{path}{separator}consistent=false")
+        } else {
+            path.to_owned()
+        };
         let response = match &self.credentials {
             Some(HttpClientCredentials::Operator(directory)) => {
                 self.send_as_operator(directory, method, path).await?

@@ -36,6 +36,7 @@ use super::connection_activity::ConnectionActivity;
 use super::open_connections::{OpenConnections, SHORT_CONNECTIONS_MAX, ShortConnection};
 use super::paced_body::{PacedBody, UnsentBytes};
 use super::turn_queue::{NextRequestTurn, TurnQueue};
+use super::unread_body::UnreadBody;
 use crate::http::open_connections::CONNECTIONS_MAX;
 use crate::security::ListenerSecurity;
 use crate::system::environment::{TcpListener, TcpStream};
@@ -174,7 +175,11 @@ async fn serve_connection(
     let unsent_for_responses = Arc::clone(&unsent_bytes);
     let close = Arc::new(Notify::new());
     let close_for_responses = Arc::clone(&close);
-    let service = service_fn(move |mut request: Request<Incoming>| {
+    let unread_body = UnreadBody::default();
+    let unread_for_requests = unread_body.clone();
+    let service = service_fn(move |request: Request<Incoming>| {
+        let unread_body = unread_for_requests.clone();
+        let mut request = request.map(|body| unread_body.track(body));
         request.extensions_mut().insert(Arc::clone(&connection_info));
         request.extensions_mut().insert(shutdown.clone());
         short_connection.clone().map(|marker| request.extensions_mut().insert(marker));
@@ -188,7 +193,9 @@ async fn serve_connection(
             if let Some(queue) = response.extensions().get::<TurnQueue>() {
                 next_request_turn.enqueue(queue);
             }
-            if shutdown.is_set() || short_connection.is_some_and(|connection| !connection.is_kept())
+            if shutdown.is_set()
+                || unread_body.exists()
+                || short_connection.is_some_and(|connection| !connection.is_kept())
             {
                 response
                     .headers_mut()
@@ -208,7 +215,7 @@ async fn serve_connection(
         tracing::debug!(%peer, %error, "an HTTP connection was closed before its first request");
         return;
     }
-    let stream = IdentifiedStream {
+    let mut stream = IdentifiedStream {
         stream: acceptor.security.accept(stream),
         acceptor,
         connection_info: info_for_handshake,
@@ -216,27 +223,30 @@ async fn serve_connection(
         next_request_turn,
         unsent_bytes,
     };
-    let connection = http1::Builder::new()
-        // hyper's limit would include the time between two requests.
-        .header_read_timeout(None)
-        .max_headers(HEADERS_MAX)
-        .max_buf_size(HEAD_BYTES_MAX)
-        .serve_connection(TokioIo::new(stream), service);
-    let mut connection = std::pin::pin!(connection);
-    let result = tokio::select! {
-        () = wait_for_stop(&mut stop) => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
+    let result = {
+        let connection = http1::Builder::new()
+            // hyper's limit would include the time between two requests.
+            .header_read_timeout(None)
+            .max_headers(HEADERS_MAX)
+            .max_buf_size(HEAD_BYTES_MAX)
+            .serve_connection(TokioIo::new(&mut stream), service);
+        let mut connection = std::pin::pin!(connection);
+        tokio::select! {
+            () = wait_for_stop(&mut stop) => {
+                connection.as_mut().graceful_shutdown();
+                connection.await
+            }
+            result = connection.as_mut() => result,
+            () = close.notified() => {
+                tracing::debug!(%peer, "an HTTP connection was closed, because unread responses take too much memory");
+                return;
+            }
+            () = activity.wait_until_expired() => return,
         }
-        result = connection.as_mut() => result,
-        () = close.notified() => {
-            tracing::debug!(%peer, "an HTTP connection was closed, because unread responses take too much memory");
-            return;
-        }
-        () = activity.wait_until_expired() => return,
     };
-    if let Err(error) = result {
-        tracing::debug!(%peer, %error, "an HTTP connection ended early");
+    match result {
+        Ok(()) => Box::pin(unread_body.discard(&mut stream.stream)).await,
+        Err(error) => tracing::debug!(%peer, %error, "an HTTP connection ended early"),
     }
 }
 

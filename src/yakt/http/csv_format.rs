@@ -5,18 +5,21 @@
 //! spreadsheets end a cell at a semicolon and ignore the quotes around it, so a formula can also begin in the
 //! middle of a text.
 
+use std::borrow::Cow;
+
+use anyhow::{anyhow, ensure};
 use axum::Extension;
 use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
-use axum::http::response::Parts;
-use axum::http::{HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderName, HeaderValue, StatusCode, Uri, header, request};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt, stream};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::history::work_queue::ListQueue;
+use super::history::state_at::PinnedState;
+use super::history::work_queue::{ListQueue, WorkQueue};
 use super::response::HttpError;
 use yakt_core::base::refusal;
 use yakt_core::base::time_and_random::utc;
@@ -27,6 +30,9 @@ const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 const BYTES_PER_ITEM: usize = 4;
 /// The header that says where the next part begins, like `next` in JSON; absent: there is no more.
 const NEXT: HeaderName = HeaderName::from_static("yakt-next");
+
+/// The end of a file that lacks rows.
+const INCOMPLETE_ROW: &str = "ERROR: this file is incomplete\r\n";
 
 const CONTENT_TYPE: HeaderValue =
     HeaderValue::from_static("text/csv; charset=utf-8; header=present");
@@ -140,66 +146,101 @@ pub(super) const ACLS: &CsvFormat = &CsvFormat {
 };
 
 impl CsvFormat {
-    /// Converts the response to CSV, if the client asked for that.
+    /// Converts the response to CSV, if the client asked for that. Without `limit`, the further pages of the same state follow.
     pub(super) async fn csv_middleware(
-        State(csv_table): State<&'static Self>,
+        State(format): State<&'static Self>,
         Extension(ListQueue(queue)): Extension<ListQueue>,
         mut request: Request,
         next_handler: Next,
     ) -> Response {
-        let is_csv = match is_csv_requested(&request) {
-            Ok(is_csv) => is_csv,
-            Err(error) => return error.into_response(),
+        let result = match is_csv_requested(&request) {
+            Ok(true) => {
+                request.extensions_mut().insert(CsvRequested);
+                request.extensions_mut().insert(PinnedState::default());
+                Box::pin(format.respond(request.into_parts().0, next_handler, queue)).await
+            }
+            Ok(false) => Ok(next_handler.run(request).await),
+            Err(error) => Err(error),
         };
-        if is_csv {
-            request.extensions_mut().insert(CsvRequested);
-        }
-        let mut response = next_handler.run(request).await;
+        let mut response = result.into_response();
         response.headers_mut().append(header::VARY, HeaderValue::from_static("accept"));
+        response
+    }
+
+    async fn respond(
+        &'static self,
+        mut request: request::Parts,
+        handler: Next,
+        queue: WorkQueue,
+    ) -> Result<Response, HttpError> {
+        let response =
+            handler.clone().run(Request::from_parts(request.clone(), Body::empty())).await;
         let is_converted = response
             .headers()
             .get(header::CONTENT_TYPE)
             .is_some_and(|value| *value == CONTENT_TYPE);
-        if !is_csv || is_converted || response.status() != StatusCode::OK {
-            return response;
+        if is_converted || response.status() != StatusCode::OK {
+            return Ok(response);
         }
-        let (parts, body) = response.into_parts();
-        let Ok(json) = to_bytes(body, RESPONSE_BYTES_MAX).await else {
-            return HttpError::from(refusal::internal()).into_response();
-        };
-        queue
-            .respond(json.len() / BYTES_PER_ITEM, move || csv_table.convert_response(parts, &json))
-            .await
-    }
-
-    fn convert_response(&self, mut parts: Parts, json: &[u8]) -> Response {
-        let json = serde_json::from_slice::<Value>(json).map_err(anyhow::Error::from);
-        let csv_result = json.and_then(|json| Ok((self.write_csv(&json, true)?, json)));
-        let Ok((text, json)) = csv_result else {
-            return HttpError::from(refusal::internal()).into_response();
-        };
-        let next_cursor = match &json["next"] {
-            Value::Null => None,
-            Value::String(next_cursor) => HeaderValue::from_str(next_cursor).ok(),
-            next => HeaderValue::from_str(&next.to_string()).ok(),
-        };
-        parts.headers.extend(next_cursor.map(|next_cursor| (NEXT, next_cursor)));
+        let (mut parts, body) = response.into_parts();
+        let (text, next) = self.convert_page(body, true, &queue).await?;
         parts.headers.remove(header::CONTENT_LENGTH);
         parts.headers.insert(header::CONTENT_TYPE, CONTENT_TYPE);
-        Response::from_parts(parts, Body::from(text))
+        if next.is_none() || query_value(&request.uri, "limit").is_some() {
+            parts
+                .headers
+                .extend(next.and_then(|next| Some((NEXT, HeaderValue::from_str(&next).ok()?))));
+            return Ok(Response::from_parts(parts, Body::from(text)));
+        }
+        let queue = queue.for_download();
+        request.extensions.insert(ListQueue(queue.clone()));
+        let later_pages = stream::try_unfold(next, move |next| {
+            let (mut request, handler, queue) = (request.clone(), handler.clone(), queue.clone());
+            async move {
+                let Some(next) = next else { return Ok(None) };
+                request.uri = uri_of_page(&request.uri, &next)?;
+                let response = handler.run(Request::from_parts(request, Body::empty())).await;
+                ensure!(
+                    response.status() == StatusCode::OK,
+                    "a page has the status {}",
+                    response.status()
+                );
+                self.convert_page(response.into_body(), false, &queue)
+                    .await
+                    .map(Some)
+                    .map_err(|error| anyhow!("{error}"))
+            }
+        });
+        Ok(Response::from_parts(parts, body_of_pages(stream::iter([Ok(text)]).chain(later_pages))))
     }
 
-    /// One file of all pages, each read when the client has taken the previous one. An error breaks the connection, so
-    /// that clients do not take the file for complete.
+    /// The rows of a page in JSON, and its `next`.
+    async fn convert_page(
+        &'static self,
+        body: Body,
+        has_header: bool,
+        queue: &WorkQueue,
+    ) -> Result<(Vec<u8>, Option<String>), HttpError> {
+        let json = to_bytes(body, RESPONSE_BYTES_MAX).await.map_err(|_| refusal::internal())?;
+        let items = json.len() / BYTES_PER_ITEM;
+        let convert = move || {
+            let json: Value = serde_json::from_slice(&json)?;
+            let next = Some(format_value(&json["next"])).filter(|next| !next.is_empty());
+            Ok((self.write_csv(&json, has_header)?, next))
+        };
+        queue.run_if_large(items, convert).await
+    }
+
+    /// One file of all pages, each read when the client has taken the previous one.
     pub(super) fn stream_pages(
         &'static self,
         pages: impl Stream<Item = Result<impl Serialize, HttpError>> + Send + 'static,
     ) -> Response {
         let text = pages.enumerate().map(|(index, page)| {
-            let page = page.map_err(|error| anyhow::anyhow!("{error}"))?;
+            let page = page.map_err(|error| anyhow!("{error}"))?;
             self.write_csv(&serde_json::to_value(page)?, index == 0)
         });
-        ([(header::CONTENT_TYPE, CONTENT_TYPE)], Body::from_stream(text)).into_response()
+        ([(header::CONTENT_TYPE, CONTENT_TYPE)], body_of_pages(text)).into_response()
     }
 
     fn write_csv(&self, json: &Value, has_header: bool) -> anyhow::Result<Vec<u8>> {
@@ -225,10 +266,36 @@ impl CsvFormat {
     }
 }
 
+/// An error breaks the connection, so that clients do not take the file for complete. A last row says so too, because a proxy
+/// that speaks HTTP/1.0 cannot tell a broken connection from the end.
+fn body_of_pages(pages: impl Stream<Item = anyhow::Result<Vec<u8>>> + Send + 'static) -> Body {
+    Body::from_stream(pages.flat_map(|page| match page {
+        Ok(text) => stream::iter([Ok(text)]).boxed(),
+        Err(error) => {
+            // hyper sends what it holds only while the body has nothing more.
+            let error = stream::once(tokio::task::yield_now().map(|()| Err(error)));
+            stream::iter([Ok(INCOMPLETE_ROW.into())]).chain(error).boxed()
+        }
+    }))
+}
+
+fn query_value<'a>(uri: &'a Uri, name: &str) -> Option<Cow<'a, str>> {
+    let mut parameters = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+    parameters.find(|(candidate, _)| candidate == name).map(|(_, value)| value)
+}
+
+/// The same query, but from this cursor on.
+fn uri_of_page(uri: &Uri, next: &str) -> anyhow::Result<Uri> {
+    let parameters = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+    let mut query = form_urlencoded::Serializer::new(String::new());
+    query
+        .extend_pairs(parameters.filter(|(name, _)| name != "from" && name != "skip"))
+        .append_pair("from", next);
+    Ok(format!("{}?{}", uri.path(), query.finish()).parse()?)
+}
+
 fn is_csv_requested(request: &Request) -> Result<bool, HttpError> {
-    let query = form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
-    let format = query.into_iter().find(|(name, _)| name == "format");
-    match format.as_ref().map(|(_, format)| &**format) {
+    match query_value(request.uri(), "format").as_deref() {
         Some("csv") => Ok(true),
         Some("json") => Ok(false),
         Some(_) => Err(HttpError::bad_request("format must be json or csv.")),
@@ -286,6 +353,16 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[tokio::test]
+    async fn broken_file_ends_with_a_row_and_an_error() {
+        let mut chunks = body_of_pages(stream::iter([Ok(b"a\r\n".to_vec()), Err(anyhow!("lost"))]))
+            .into_data_stream();
+        for expected in ["a\r\n", INCOMPLETE_ROW] {
+            assert_eq!(chunks.next().await.unwrap().unwrap(), expected);
+        }
+        assert!(chunks.next().await.unwrap().is_err());
+    }
 
     #[test]
     fn formulas_are_escaped_after_every_separator() {

@@ -17,6 +17,7 @@ use super::csv_format::CsvFormat;
 use super::legacy::record_json::RecordShape;
 use super::legacy::record_schemas;
 use super::query_parameters::{Parameter, ParameterKind, QueryParameters};
+use super::read_confirmation::{self, ReadRule};
 use super::response::json_response;
 use super::unsupported_query_params::QueryCheck;
 use super::v1::deltas::delta_json;
@@ -36,7 +37,9 @@ pub(super) struct Route {
     pub(super) paths: Vec<&'static str>,
     pub(super) handler: MethodRouter<HttpContext>,
     pub(super) access: RouteAccess,
-    method: &'static str,
+    pub(super) method: &'static str,
+    /// `None`: reads are confirmed, and writes are not.
+    read_rule: Option<ReadRule>,
     description: &'static str,
     parameters: Vec<Parameter>,
     /// Parameters, or fields of the body, without which the request is refused. A dot leads into an object.
@@ -58,17 +61,25 @@ enum RouteResponse {
     Bytes(&'static str),
 }
 
-/// A parameter of every route.
+/// A parameter of every route that shows the state of the cluster.
 const CONSISTENT: Parameter = Parameter {
-    name: "consistent",
-    description: "true: answer only after this node has caught up with the leader. Every other value but false, 0 and no does the same.",
-    kind: ParameterKind::Schema("{}"),
+    name: read_confirmation::CONSISTENT,
+    description: "false: answer from this node's own state, with a warning, even if no leader confirms that it is current.",
+    kind: ParameterKind::Schema(
+        r#"{"anyOf": [{"type": "boolean"}, {"enum": [0, 1, "yes", "no", ""]}]}"#,
+    ),
+};
+
+/// The same parameter of all other routes.
+const CONSISTENT_ON_REQUEST: Parameter = Parameter {
+    description: "true: answer only after this node has caught up with the leader.",
+    ..CONSISTENT
 };
 
 /// The parameter of routes that can respond in CSV.
 const FORMAT: &[Parameter] = &[Parameter {
     name: "format",
-    description: "json or csv; with csv, the header YAKt-Next has the start of the next page.",
+    description: "json or csv. CSV has all rows; with limit, the header YAKt-Next has the start of the next page.",
     kind: ParameterKind::OneOf(&["json", "csv"]),
 }];
 
@@ -84,6 +95,7 @@ impl Route {
             handler,
             access,
             method,
+            read_rule: None,
             description: "",
             parameters: Vec::new(),
             required_names: &[],
@@ -151,12 +163,25 @@ impl Route {
         self.is_read_only = true;
         self
     }
+    /// Sets whether the leader confirms the state before the route is answered.
+    pub(super) fn with_read_rule(mut self, rule: ReadRule) -> Self {
+        self.read_rule = Some(rule);
+        self
+    }
+    pub(super) fn read_rule(&self) -> ReadRule {
+        self.read_rule.unwrap_or(if self.is_read_only {
+            ReadRule::Confirmed
+        } else {
+            ReadRule::Unconfirmed
+        })
+    }
     /// The check for unknown parameters in its queries.
     pub(super) fn query_check(&self) -> QueryCheck {
         QueryCheck {
             is_write_route: !self.is_read_only,
             is_v1_route: self.paths.iter().all(|path| path.starts_with("/v1/")),
-            parameter_names: self.parameters.iter().map(|parameter| parameter.name).collect(),
+            shows_cluster_state: self.read_rule() != ReadRule::Unconfirmed,
+            parameters: self.parameters.clone(),
         }
     }
     /// Adds CSV as a format of the response.
@@ -218,10 +243,15 @@ impl Route {
         let in_path = in_path.map(|name| {
             json!({"name": name, "in": "path", "required": true, "schema": {"type": "string"}})
         });
-        let in_query = self.parameters.iter().chain([&CONSISTENT]).map(|parameter| {
+        let consistent = if self.read_rule() == ReadRule::Unconfirmed {
+            CONSISTENT_ON_REQUEST
+        } else {
+            CONSISTENT
+        };
+        let in_query = self.parameters.iter().chain([&consistent]).map(|parameter| {
             let schema = parameter.kind.schema();
             let is_required = self.required_names.contains(&parameter.name);
-            json!({"name": parameter.name, "in": "query", "required": is_required, "description": parameter.full_description(), "schema": schema})
+            json!({"name": parameter.name, "in": "query", "required": is_required, "description": parameter.description, "schema": schema})
         });
         let mut content = match &self.response {
             RouteResponse::Json { schema, is_map: false, .. } => {
@@ -306,7 +336,7 @@ pub(super) fn openapi_document(routes: &[Route]) -> Value {
     let query_warnings = json!({
         "type": "array",
         "items": {"type": "string"},
-        "description": "Unknown parameters and values of the query, and what the response lacks; absent if there are none.",
+        "description": "What the response may lack, and how doubtful values of the query were read; absent if there are none.",
     });
     let write_warning = json!({
         "type": "string",

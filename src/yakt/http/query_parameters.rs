@@ -1,4 +1,4 @@
-//! Declares the parameters of a query once: for the handler, the OpenAPI document and the report of unknown parameters.
+//! Declares the parameters of a query once: for the handler, the OpenAPI document and the refusal of unknown parameters.
 //!
 //! Values stay text until the handler parses them, because its errors name the accepted values and serde's do not.
 //! `utoipa::IntoParams` derives a schema from the type of a field, so each field would need an attribute that replaces it.
@@ -18,20 +18,6 @@ pub(super) struct Parameter {
     pub(super) kind: ParameterKind,
 }
 
-impl Parameter {
-    /// Its description, with the advice that its kind needs.
-    pub(super) fn full_description(&self) -> String {
-        match self.kind {
-            ParameterKind::RowNumber => format!(
-                "{} This is a row number. Pass the header YAKt-Offset of the first page as at, or a change between \
-                 two pages can skip or repeat rows.",
-                self.description
-            ),
-            _ => self.description.to_owned(),
-        }
-    }
-}
-
 /// The values that a parameter takes.
 #[derive(Clone, Copy)]
 pub(super) enum ParameterKind {
@@ -45,8 +31,8 @@ pub(super) enum ParameterKind {
     Range(i64, i64),
     /// The size of a page: from 1 to this number.
     Limit(usize),
-    /// The number of rows before a page, on a route that takes `at`.
-    RowNumber,
+    /// The `next` of the previous page.
+    PageCursor,
     OneOf(&'static [&'static str]),
     /// An offset, a time, or how long ago.
     Position,
@@ -68,7 +54,7 @@ impl ParameterKind {
             Self::Limit(max_value) => {
                 json!({"type": "integer", "minimum": 1, "maximum": max_value})
             }
-            Self::RowNumber => Self::Range(0, u32::MAX.into()).schema(),
+            Self::PageCursor => json!({"type": "string", "format": "page-cursor"}),
             Self::OneOf(values) => json!({"type": "string", "enum": values}),
             Self::Position => json!({"anyOf": [
                 {"type": "integer", "minimum": 0, "maximum": 99_999_999_999_i64},

@@ -1,5 +1,5 @@
-//! Warnings about the query of a request that is answered all the same: unknown parameters and values, and incomplete
-//! results. They are headers of the response, and a part of the body where its format has room for them.
+//! Warnings about a request that is answered all the same: an unconfirmed state, doubtful values, and incomplete results.
+//! They are headers of the response, and a part of the body where its format has room for them.
 
 use std::sync::{Arc, Mutex};
 

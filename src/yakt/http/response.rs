@@ -17,7 +17,7 @@ use yakt_core::base::ids::{Offset, Stamp};
 use yakt_core::base::refusal::Refusal;
 use yakt_core::image::Image;
 
-/// The end offset of the state in a response. A client that sends it back continues from there.
+/// The end offset of the state in a response.
 pub(super) const OFFSET: HeaderName = HeaderName::from_static("yakt-offset");
 /// The log time of the last change in an answer, in milliseconds since 1970.
 pub(super) const TIME: HeaderName = HeaderName::from_static("yakt-time");
@@ -211,6 +211,10 @@ impl HttpError {
             oldest_state.offset
         );
         Self { oldest_state_stamp: Some(oldest_state), ..Self::new(StatusCode::GONE, text) }
+    }
+    /// The sentences of the error.
+    pub(super) fn into_message(self) -> String {
+        self.message
     }
     /// 404.
     pub(super) fn not_found(text: impl Into<String>) -> Self {

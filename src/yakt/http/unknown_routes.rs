@@ -43,6 +43,31 @@ pub(super) async fn refuse_method(
         // The document does not have the pages of the console.
         None => vec![Method::GET.to_string()],
     };
-    let text = format!("{} does not take {method}. Use {}.", uri.path(), methods.join(" or "));
+    let mut text = format!("{} does not take {method}. Use {}.", uri.path(), methods.join(" or "));
+    if let Some(request) = kafka_request(route.as_str(), &method) {
+        text += &format!(
+            " Only Kafka's protocol offers this change: send {request} with an admin client."
+        );
+    }
     HttpError::new(StatusCode::METHOD_NOT_ALLOWED, text)
+}
+
+/// The requests that make the change that a caller can mean by this method on this route.
+fn kafka_request(route: &str, method: &Method) -> Option<&'static str> {
+    let is_deletion = method == Method::DELETE;
+    let is_write = is_deletion || [Method::POST, Method::PUT, Method::PATCH].contains(method);
+    Some(match route {
+        _ if !is_write => return None,
+        "/v1/topics" | "/v1/topics/{name}" if is_deletion => "DeleteTopics",
+        "/v1/topics" | "/v1/topics/{name}" => "CreatePartitions or IncrementalAlterConfigs",
+        "/v1/topics/{name}/configs" | "/v1/brokers/{id}/configs" => "IncrementalAlterConfigs",
+        "/v1/partitions" if !is_deletion => "CreatePartitions or AlterPartitionReassignments",
+        "/v1/acls" if is_deletion => "DeleteAcls",
+        "/v1/acls" => "CreateAcls",
+        "/v1/users" => "AlterUserScramCredentials",
+        "/v1/quotas" => "AlterClientQuotas",
+        "/v1/quorum" if is_deletion => "RemoveRaftVoter",
+        "/v1/quorum" => "AddRaftVoter",
+        _ => return None,
+    })
 }

@@ -1,5 +1,5 @@
-//! Refuses unknown query parameters that must not be ignored: a caller that asks for a dry run, or for a past
-//! state, would misread the response. Other unknown parameters and values cause a warning.
+//! Refuses unknown parameters and values in `/v1`, because a caller would misread a response that ignores them. The original
+//! routes only warn of them, unless the caller asks for a dry run.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -10,26 +10,31 @@ use axum::response::{IntoResponse, Response};
 
 use super::deferred_response;
 use super::history::change_filter::ChangeFilter;
+use super::query_parameters::{Parameter, ParameterKind};
 use super::query_warnings::QueryWarnings;
+use super::read_confirmation::{CONSISTENT, ConfirmedRead, UNCONFIRMED_WARNING, parse_consistent};
 use super::response::HttpError;
 use yakt_core::base::text::input_grammar::rate_warning;
-use yakt_core::rules::configs::config_keys::{self, TOPIC};
+use yakt_core::base::text::phrases::nearest_name;
+use yakt_core::describe::ACTIONS;
+use yakt_core::rules::configs::config_keys;
 
 const DRY_RUN: &str = "dry_run";
-const AT: &str = "at";
-const CONSISTENT: &str = "consistent";
+/// Programs add it to keep caches from answering.
+const CACHE_BREAKER: &str = "_";
 /// Names of a dry run in other APIs, in lowercase and without separators.
 const DRY_RUNS: [&str; 2] = ["dryrun", "validateonly"];
 
 /// What to check in the queries of a route.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct QueryCheck {
     /// Whether the route may change something.
     pub(super) is_write_route: bool,
     /// Whether the route belongs to `/v1`.
     pub(super) is_v1_route: bool,
-    /// The names of its parameters.
-    pub(super) parameter_names: Vec<&'static str>,
+    /// Whether its response needs a warning if no leader has confirmed the state.
+    pub(super) shows_cluster_state: bool,
+    pub(super) parameters: Vec<Parameter>,
 }
 
 impl QueryCheck {
@@ -40,81 +45,118 @@ impl QueryCheck {
         next_handler: Next,
     ) -> Response {
         let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
-        if let Err(error) = check.check(path, query) {
+        let warnings = QueryWarnings::default();
+        if let Err(error) = check.check(path, query, &warnings) {
             return error.into_response();
         }
-        let warnings = QueryWarnings::default();
-        parse_parameters(query)
-            .filter_map(|(name, value)| check.parameter_warning(&name, &value))
-            .for_each(|warning| warnings.add(warning));
+        let is_confirmed = request.extensions().get::<ConfirmedRead>().is_some();
+        if check.shows_cluster_state
+            && !is_confirmed
+            && parse_parameters(query).any(|(name, _)| name == CONSISTENT)
+        {
+            warnings.add(UNCONFIRMED_WARNING.to_owned());
+        }
         request.extensions_mut().insert(warnings.clone());
         deferred_response::map(next_handler.run(request).await, move |response| {
             warnings.add_to_response(response, check.is_v1_route)
         })
     }
 
-    fn parameter_warning(&self, name: &str, value: &str) -> Option<String> {
-        match name {
-            CONSISTENT => None,
-            DRY_RUN if value == "false" => None,
-            _ if !self.parameter_names.contains(&name) => {
-                let known_names: Vec<_> =
-                    self.parameter_names.iter().copied().chain([CONSISTENT]).collect();
-                Some(format!(
-                    "Unknown parameter {name:?} is ignored. Known: {}.",
-                    known_names.join(", ")
-                ))
+    fn check(&self, path: &str, query: &str, warnings: &QueryWarnings) -> Result<(), HttpError> {
+        for (name, value) in parse_parameters(query) {
+            let mistake =
+                match (self.parameters.iter().find(|parameter| parameter.name == name), &*name) {
+                    (Some(_), "throttle") => {
+                        rate_warning(&value)
+                            .into_iter()
+                            .for_each(|warning| warnings.add(format!("The throttle {warning}.")));
+                        None
+                    }
+                    (Some(parameter), _) => value_mistake(parameter, &value),
+                    (None, CACHE_BREAKER) => None,
+                    (None, CONSISTENT) => parse_consistent(&value)
+                        .is_none()
+                        .then(|| format!("{CONSISTENT} must be true or false.")),
+                    (None, DRY_RUN) if value == "false" => None,
+                    (None, _) if self.is_write_route && is_dry_run(&name) => {
+                        return Err(self.dry_run_error(path, &name));
+                    }
+                    (None, _) => {
+                        let names: Vec<_> = self
+                            .parameters
+                            .iter()
+                            .map(|parameter| parameter.name)
+                            .chain([CONSISTENT])
+                            .collect();
+                        let known = names.join(", ");
+                        Some(format!(
+                            "{path} has no parameter {name:?}.{} Known: {known}.",
+                            nearest_text(&name, names)
+                        ))
+                    }
+                };
+            match mistake {
+                Some(text) if self.is_v1_route => return Err(HttpError::bad_request(text)),
+                Some(text) => warnings.add(format!("{text} It is ignored.")),
+                None => {}
             }
-            "config"
-                if !["", "*"].contains(&value) && config_keys::find(TOPIC, value).is_none() =>
-            {
-                Some(format!("Unknown topic configuration {value:?} matches nothing."))
-            }
-            "throttle" => rate_warning(value).map(|warning| format!("The throttle {warning}.")),
-            _ => ChangeFilter::unknown_value_warning(name, value),
         }
+        Ok(())
     }
 
-    fn check(&self, path: &str, query: &str) -> Result<(), HttpError> {
-        for (name, value) in parse_parameters(query) {
-            if self.parameter_names.contains(&&*name) {
-                continue;
-            }
-            if self.is_v1_route && name == AT {
-                return Err(HttpError::bad_request(format!(
-                    "{path} does not know the parameter at."
-                )));
-            }
-            let is_off = name == DRY_RUN && value == "false";
-            if !self.is_write_route || is_off || !is_dry_run(&name) {
-                continue;
-            }
-            let text = if self.parameter_names.contains(&DRY_RUN) {
+    fn dry_run_error(&self, path: &str, name: &str) -> HttpError {
+        HttpError::bad_request(
+            if self.parameters.iter().any(|parameter| parameter.name == DRY_RUN) {
                 format!("Nothing was done: the parameter is {DRY_RUN}, not {name}.")
             } else {
                 format!(
                     "Nothing was done: {path} has no dry run. /v1/plan says what a request of Kafka's would do."
                 )
-            };
-            return Err(HttpError::bad_request(text));
-        }
-        Ok(())
+            },
+        )
     }
+}
+
+/// Why this parameter has no such value. The handlers judge numbers, times and flags.
+fn value_mistake(parameter: &Parameter, value: &str) -> Option<String> {
+    let name = parameter.name;
+    match (name, parameter.kind) {
+        (_, ParameterKind::OneOf(values)) if !values.contains(&value) => Some(format!(
+            "{name} must be one of {}.{}",
+            values.join(", "),
+            nearest_text(value, values.iter().copied())
+        )),
+        ("config", _)
+            if !["", "*"].contains(&value)
+                && config_keys::all_topic_key_names().all(|key| key != value) =>
+        {
+            Some(format!(
+                "There is no topic configuration {value:?}.{}",
+                nearest_text(value, config_keys::all_topic_key_names())
+            ))
+        }
+        ("action", _) => value.split(',').find_map(|selector| {
+            let kinds = ACTIONS.into_iter().filter_map(|action| action.split('.').next());
+            Some(
+                ChangeFilter::unknown_value_text(name, selector)?
+                    + &nearest_text(selector, kinds.chain(ACTIONS)),
+            )
+        }),
+        _ => ChangeFilter::unknown_value_text(name, value),
+    }
+}
+
+/// A sentence, after a space.
+pub(super) fn nearest_text<'a>(text: &str, names: impl IntoIterator<Item = &'a str>) -> String {
+    nearest_name(text, names)
+        .map(|name| format!(" The nearest name is {name}."))
+        .unwrap_or_default()
 }
 
 fn is_dry_run(name: &str) -> bool {
     let chars = name.chars().filter(char::is_ascii_alphanumeric);
     let normalized_name: String = chars.map(|character| character.to_ascii_lowercase()).collect();
     DRY_RUNS.contains(&normalized_name.as_str())
-}
-
-/// Whether `consistent` is requested. Every value but a negative one counts, because an ignored request would
-/// promise what is not true.
-pub(super) fn is_consistent_read_requested(query: &str) -> bool {
-    let is_false = |value: &str| {
-        ["false", "0", "no"].iter().any(|negative_value| value.eq_ignore_ascii_case(negative_value))
-    };
-    parse_parameters(query).any(|(name, value)| name == CONSISTENT && !is_false(&value))
 }
 
 fn parse_parameters(query: &str) -> impl Iterator<Item = (Cow<'_, str>, Cow<'_, str>)> {
@@ -128,12 +170,18 @@ mod tests {
     #[test]
     fn unsupported_dry_run_is_rejected() {
         let check = |known_names: &[&'static str], is_write_route, query: &str| {
+            let parameters = known_names.iter().map(|name| Parameter {
+                name,
+                description: "",
+                kind: ParameterKind::Text,
+            });
             let check = QueryCheck {
                 is_write_route,
                 is_v1_route: false,
-                parameter_names: known_names.to_vec(),
+                shows_cluster_state: false,
+                parameters: parameters.collect(),
             };
-            check.check("/x", query).map_err(|error| error.to_string())
+            check.check("/x", query, &QueryWarnings::default()).map_err(|error| error.to_string())
         };
         for query in
             ["dry_run=true", "a=b&dry%5Frun", "dryRun=All", "dry-run=1", "validateOnly=true"]
@@ -146,20 +194,5 @@ mod tests {
             assert_eq!(check(&[], true, query), Ok(()), "{query}");
         }
         assert_eq!(check(&[DRY_RUN], true, "dry_run=perhaps"), Ok(()), "the route judges it");
-    }
-
-    #[test]
-    fn consistent_parameter_accepts_all_spellings() {
-        for (query, expected) in [
-            ("consistent=true", true),
-            ("a=b&consistent=True", true),
-            ("consistent", true),
-            ("consistent=1", true),
-            ("consistent=false", false),
-            ("inconsistent=true", false),
-            ("", false),
-        ] {
-            assert_eq!(is_consistent_read_requested(query), expected, "{query}");
-        }
     }
 }

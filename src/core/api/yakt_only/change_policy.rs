@@ -55,7 +55,7 @@ pub enum PolicyAction {
 impl PolicyRequest {
     /// The request of `yakt restore`, which shows no lists.
     pub fn restore(keys: BTreeMap<String, String>) -> Self {
-        let listing = Some(PolicyListing { topic: None, skip: 0, limit: 0 });
+        let listing = Some(PolicyListing::default());
         Self { action: PolicyAction::Restore(keys), is_dry_run: false, listing }
     }
 

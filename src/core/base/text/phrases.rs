@@ -34,6 +34,15 @@ fn plural_ending(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }
 
+/// The name that is most like this text, whatever its case.
+pub fn nearest_name<'a>(text: &str, names: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    const COMPARED_CHARS_MAX: usize = 100;
+    let text: String = text.chars().take(COMPARED_CHARS_MAX).flat_map(char::to_lowercase).collect();
+    let scored_names =
+        names.into_iter().map(|name| (strsim::jaro_winkler(&text, &name.to_lowercase()), name));
+    scored_names.min_by(|(left, _), (right, _)| right.total_cmp(left)).map(|(_, name)| name)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

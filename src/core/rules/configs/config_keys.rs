@@ -122,6 +122,11 @@ pub fn of(kind: ConfigKind) -> &'static [ConfigKey] {
     }
 }
 
+/// The names of the topic keys in all supported releases of Kafka. Most occur twice.
+pub fn all_topic_key_names() -> impl Iterator<Item = &'static str> {
+    TOPIC.iter().chain(TOPIC_3_9.iter()).map(|key| key.name)
+}
+
 /// The row with this name, in a table ordered by name.
 pub fn find(table: &'static [ConfigKey], name: &str) -> Option<&'static ConfigKey> {
     let index = table.binary_search_by(|key| key.name.cmp(name)).ok()?;

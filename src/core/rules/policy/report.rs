@@ -46,6 +46,20 @@ pub struct PolicyReport {
     pub unprotected_count: usize,
     /// Reasons why rules may not be enforced, one sentence each.
     pub warnings: Vec<String>,
+    /// Only for `GET /v1/policy`: pass this as from to get further violations and protected topics; absent: that was all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+    /// The first entries that are not listed.
+    #[serde(skip)]
+    pub rest: PolicyPosition,
+}
+
+/// An entry of each list; `None`: the end of that list.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PolicyPosition {
+    /// The topic, the rule, and the number of earlier violations of that rule by that topic.
+    violation: Option<(String, String, usize)>,
+    protected_topic: Option<String>,
 }
 
 /// One rule.
@@ -106,8 +120,11 @@ pub struct ProtectedTopic {
 }
 
 /// The part of the lists that a report has.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PolicyListing {
+    /// Where the lists begin; `None`: at their first entries. It is never sent to the leader.
+    #[serde(skip)]
+    pub start: Option<Box<PolicyPosition>>,
     /// Only this topic.
     pub topic: Option<String>,
     /// The number of entries to skip in each list.
@@ -222,6 +239,9 @@ struct ReportLists<'a> {
     new_violations: Vec<ViolationReport>,
     /// For each compiled rule, its topics and its violations.
     rule_counts: Vec<(usize, usize)>,
+    /// The entries before the start of the listing.
+    earlier_violation_count: usize,
+    earlier_protected_count: usize,
 }
 
 impl<'a> ReportLists<'a> {
@@ -238,6 +258,8 @@ impl<'a> ReportLists<'a> {
             report: PolicyReport::default(),
             new_violations: Vec::new(),
             rule_counts,
+            earlier_violation_count: 0,
+            earlier_protected_count: 0,
         }
     }
 
@@ -247,13 +269,24 @@ impl<'a> ReportLists<'a> {
         position >= skip && position - skip < limit.min(LISTED_MAX)
     }
 
+    /// Whether the entry at this position is the first one after those that are shown.
+    fn is_next(&self, position: usize) -> bool {
+        position == self.listing.skip + self.listing.limit.min(LISTED_MAX)
+    }
+
     fn add_topic(&mut self, topic: &str) {
         let matches = self.policy.patterns.matches(topic.as_bytes());
         for (rule, (topics, _)) in self.policy.rules.iter().zip(&mut self.rule_counts) {
             *topics += usize::from(rule.applies_to_topic(&matches));
         }
         if self.policy.is_protected(topic) {
-            if self.is_listed(self.report.protected_count) {
+            let position = self.report.protected_count - self.earlier_protected_count;
+            let start = self.listing.start.as_ref().map(|start| start.protected_topic.as_deref());
+            if start.is_some_and(|first| first.is_none_or(|first| topic < first)) {
+                self.earlier_protected_count += 1;
+            } else if self.is_next(position) {
+                self.report.rest.protected_topic = Some(topic.to_owned());
+            } else if self.is_listed(position) {
                 self.report.protected.push(ProtectedTopic {
                     topic: topic.to_owned(),
                     by_name: self.policy.is_protected_by_name(topic),
@@ -276,8 +309,13 @@ impl<'a> ReportLists<'a> {
                 _ = previous_violations.insert((violation.rule_name(), violation.field_name()))
             });
         }
+        let mut counts_by_rule = BTreeMap::new();
         compare(self.policy, &mut |violation| {
             let rule = violation.rule_name();
+            let number = *counts_by_rule
+                .entry(violation.rule_name())
+                .and_modify(|count| *count += 1)
+                .or_insert(0);
             let field = violation.field_name();
             if let Ok(position) =
                 self.policy.rules.binary_search_by(|other_rule| other_rule.name.cmp(&rule))
@@ -287,9 +325,25 @@ impl<'a> ReportLists<'a> {
             let key = (rule, field);
             let is_new = self.old_policy.is_some() && !previous_violations.contains(&key);
             let PolicyReport { violation_count, new_violation_count, .. } = self.report;
-            let position =
-                if is_new { new_violation_count } else { violation_count - new_violation_count };
-            if self.is_listed(position) {
+            let position = if is_new {
+                new_violation_count
+            } else {
+                violation_count - new_violation_count - self.earlier_violation_count
+            };
+            let is_before = |(topic, rule, first_number): &(String, String, usize)| {
+                (violation.topic, &*key.0, number) < (topic, rule, *first_number)
+            };
+            if self
+                .listing
+                .start
+                .as_ref()
+                .is_some_and(|start| start.violation.as_ref().is_none_or(is_before))
+            {
+                self.earlier_violation_count += 1;
+            } else if self.is_next(position) {
+                self.report.rest.violation =
+                    Some((violation.topic.to_owned(), key.0.to_string(), number));
+            } else if self.is_listed(position) {
                 let list =
                     if is_new { &mut self.new_violations } else { &mut self.report.violations };
                 list.push(ViolationReport {

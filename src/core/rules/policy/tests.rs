@@ -68,7 +68,10 @@ fn change_policy(cluster: &mut TestCluster, action: PolicyAction) -> Result<(), 
 
 fn preview_policy(cluster: &TestCluster, action: PolicyAction) -> PolicyReport {
     policy_request(action)
-        .preview(&cluster.decision_context(0), &PolicyListing { topic: None, skip: 0, limit: 100 })
+        .preview(
+            &cluster.decision_context(0),
+            &PolicyListing { limit: 100, ..PolicyListing::default() },
+        )
         .unwrap()
 }
 

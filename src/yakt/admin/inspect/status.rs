@@ -204,13 +204,13 @@ fn voter_endpoint(voter: &Value) -> Option<(String, u16)> {
 
 /// The state of the cluster from the HTTP listener of one node.
 pub(crate) async fn status_over_http(client: &HttpClient) -> Result<ClusterStatus> {
-    let cluster = client.request_json(Method::GET, "/v1/cluster").await?;
+    let cluster = client.request_json(Method::GET, "/v1/cluster?consistent=false").await?;
     let quorum = client.request_json(Method::GET, "/v1/quorum").await?;
     let members = parse_members(&cluster, &quorum)?;
     // A node or an observer without a log refuses lists, and its status says why it has none.
     let brokers = match cluster["metadata_version"] {
         Value::Null if cluster["brokers"] == 0 => Value::Null,
-        _ => client.request_json(Method::GET, "/v1/brokers").await?,
+        _ => client.request_json(Method::GET, "/v1/brokers?consistent=false").await?,
     };
     let number = |object: &Value, name: &str| {
         object[name].as_i64().with_context(|| format!("the response of {client} has no {name}"))

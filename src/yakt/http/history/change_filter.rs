@@ -48,9 +48,8 @@ query_parameters! {
         host: Option<NamePattern> = Text,
         /// Only changes by this API, like DeleteTopics; HTTP; or yakt, for commands like yakt restore.
         api: Option<NamePattern> = Text,
-        /// people: only changes by users and their programs; cluster: only those by brokers and controllers. Another value is
-        /// ignored, with a warning.
-        by: Option<String> = Text,
+        /// people: only changes by users and their programs; cluster: only those by brokers and controllers.
+        by: Option<String> = OneOf(&["people", "cluster"]),
     }
 }
 
@@ -123,8 +122,8 @@ impl ChangeFilter {
         Ok(Query::try_from_uri(&format!("/?{query}").parse()?)?.0)
     }
 
-    /// A warning if no change can have this value of a filter's parameter.
-    pub(crate) fn unknown_value_warning(name: &str, value: &str) -> Option<String> {
+    /// Why no change can have this value of a filter's parameter.
+    pub(crate) fn unknown_value_text(name: &str, value: &str) -> Option<String> {
         match name {
             "action" => {
                 let is_known =
@@ -143,7 +142,7 @@ impl ChangeFilter {
                 };
                 known_actions.dedup();
                 Some(format!(
-                    "Unknown action {unknown_selector:?} matches nothing. Known: {}.",
+                    "There is no action {unknown_selector:?}. Known: {}.",
                     known_actions.join(", ")
                 ))
             }
@@ -156,14 +155,11 @@ impl ChangeFilter {
                 let is_known =
                     sources.filter_map(api_name).any(|name| matches_pattern(&pattern, &name));
                 (!is_known && !value.bytes().all(|byte| byte.is_ascii_digit())).then(|| {
-                    format!("Unknown api {value:?} matches nothing. Known: Kafka's names, like DeleteTopics; HTTP; yakt.")
+                    format!("There is no api {value:?}. Known: Kafka's names, like DeleteTopics; HTTP; yakt.")
                 })
             }
-            "principal" if !value.is_empty() && !value.contains([':', '*']) => Some(format!(
-                "The principal {value:?} has no type, and matches nothing. Write User:{value}."
-            )),
-            "by" if !["people", "cluster"].contains(&value) => {
-                Some(format!("Unknown value by={value:?} is ignored. Known: people, cluster."))
+            "principal" if !value.is_empty() && !value.contains([':', '*']) => {
+                Some(format!("The principal {value:?} has no type. Write User:{value}."))
             }
             _ => None,
         }

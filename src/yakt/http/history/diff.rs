@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 
 use super::change_filter::ActionFilter;
 use super::committed_log::CommittedLog;
-use super::offset_or_time::{MomentJson, PositionParser, is_now};
+use super::offset_or_time::{MomentJson, OffsetOrTime, PositionParser, is_now};
 use super::state_at::{PastStates, build_past_state};
 use super::state_builder::StateBuilder;
 use crate::http::HttpContext;
@@ -32,7 +32,7 @@ query_parameters! {
         from: Option<String> = Position,
         /// Second state; default: now.
         to: Option<String> = Position,
-        /// Leave out this many changes, for the next page. Pass the offsets of the first response as from and to, or pages can skip changes.
+        /// Leave out this many changes, for the next page. It needs the offsets of the first response as from and to.
         skip: Option<String> = Unsigned,
         /// Maximum number of changes.
         limit: Option<String> = Limit(CHANGES_MAX),
@@ -82,6 +82,11 @@ pub(crate) async fn get_diff(
         positions.parse("from", &require_field("from", from)?)?,
         positions.parse_optional("to", to.filter(|text| !is_now(text)))?,
     );
+    if skip > 0 && !matches!((from, to), (OffsetOrTime::Offset(_), Some(OffsetOrTime::Offset(_)))) {
+        return Err(HttpError::bad_request(
+            "skip needs the offsets of the first response as from and to.",
+        ));
+    }
     let log = CommittedLog::from_state(&state)?;
     log.wait_until_written().await;
     let compare = move |builder: &StateBuilder| {

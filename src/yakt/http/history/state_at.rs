@@ -4,7 +4,7 @@
 //! client that steps through time waits only for the changes between the steps. A request whose state does not fit the
 //! memory waits until others have ended.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -44,12 +44,19 @@ const CLOCK_SKEW_MAX_MS: Millis = 60_000;
 const NODE_ROUTES: [&str; 2] = ["/v1/quorum", "/v1/cluster"];
 
 /// The state for a response. Permissions are always checked against the newest state.
+#[derive(Clone)]
 pub(crate) struct RequestedState {
     /// The newest state.
     pub(crate) latest_state: Arc<PublishedState>,
     /// The state that `at` selects; `None`: the newest.
     past_state: Option<PastState>,
+    /// Whether `at` is an offset, so that it selects the same state in every request.
+    pub(crate) is_fixed: bool,
 }
+
+/// Gives the state of its first request to all further requests with this extension: the pages of one file.
+#[derive(Clone, Default)]
+pub(crate) struct PinnedState(Arc<OnceLock<RequestedState>>);
 
 impl RequestedState {
     /// The requested state.
@@ -79,6 +86,19 @@ impl FromRequestParts<HttpContext> for RequestedState {
         parts: &mut Parts,
         context: &HttpContext,
     ) -> Result<Self, HttpError> {
+        let Some(PinnedState(pinned)) = parts.extensions.get().cloned() else {
+            return Self::select(parts, context).await;
+        };
+        if let Some(state) = pinned.get() {
+            return Ok(state.clone());
+        }
+        let state = Box::pin(Self::select(parts, context)).await?;
+        Ok(pinned.get_or_init(|| state).clone())
+    }
+}
+
+impl RequestedState {
+    async fn select(parts: &mut Parts, context: &HttpContext) -> Result<Self, HttpError> {
         let query = Query::<StateAtQuery>::try_from_uri(&parts.uri);
         let Query(StateAtQuery { at: at_parameter }) =
             query.map_err(|error| HttpError::bad_request(format!("{error}.")))?;
@@ -87,7 +107,7 @@ impl FromRequestParts<HttpContext> for RequestedState {
             check_has_log(&latest_state)?;
         }
         let Some(at_parameter) = at_parameter else {
-            return Ok(Self { latest_state, past_state: None });
+            return Ok(Self { latest_state, past_state: None, is_fixed: false });
         };
         let Ok(positions) = PositionParser::from_request_parts(parts, context).await;
         let position = if is_now(&at_parameter) {
@@ -101,7 +121,8 @@ impl FromRequestParts<HttpContext> for RequestedState {
         let past = states
             .run_with_builder(move |builder| build_past_state(builder, &log, position))
             .await??;
-        Ok(Self { latest_state, past_state: Some(past) })
+        let is_fixed = matches!(position, OffsetOrTime::Offset(_)) && !is_now(&at_parameter);
+        Ok(Self { latest_state, past_state: Some(past), is_fixed })
     }
 }
 

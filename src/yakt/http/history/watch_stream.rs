@@ -67,8 +67,8 @@ query_parameters! {
     pub(crate) struct WatchQuery {
         /// The last id, or an end offset: only changes after it; default: only new changes.
         after: Option<String> = Schema(CURSOR_SCHEMA),
-        /// true: ids are cursors that also name the log, not numbers. This is the default if after is such a cursor.
-        cursors: Option<String> = Flag,
+        /// It has no effect: ids are always cursors.
+        cursors: Option<String> = Schema(r#"{"type": "boolean", "enum": [true]}"#),
         /// true: add the old values of configurations, quotas, replicas and leaders.
         before: Option<String> = Flag,
         /// true: at most 20 changes in an entry.
@@ -101,8 +101,9 @@ pub(crate) async fn get_watch_stream(
         None => ("after", query.after),
     };
     let cursor = last_id.as_deref().map(|id| parse_event_id(id_source, id)).transpose()?;
-    let has_exact_ids = parse_flag("cursors", query.cursors)?
-        .unwrap_or_else(|| cursor.is_some_and(ClientCursor::is_exact));
+    if parse_flag("cursors", query.cursors)? == Some(false) {
+        return Err(HttpError::bad_request("cursors must be true: ids are never numbers."));
+    }
     let position = find_position(&context, cursor).await;
     let lag = match position {
         Ok(_) => node_lag::check_is_current(&context).await.err(),
@@ -118,7 +119,7 @@ pub(crate) async fn get_watch_stream(
         .ok()
         .map(|position| if has_other_rights { UNKNOWN_POSITION } else { position.unwrap_or(end) });
     let cursors = CursorWriter::new(&state).with_rights_tag(rights.tag());
-    let ids = EventIds { cursors, is_exact: has_exact_ids };
+    let ids = EventIds(cursors);
     // The client keeps its own cursor until it gets a change or `reset`.
     let first_id = last_id.or_else(|| position.map(|position| ids.at_offset(position)));
     let refusal = short_connection.and_then(|connection| connection.keep().err());
@@ -148,7 +149,6 @@ pub(crate) async fn get_watch_stream(
         rights: Some(StreamRights::new(client, &rights, &state.image)),
         filter: query.filter,
         should_fold_entries: folds,
-        has_exact_ids,
         previous_values: (has_before == Some(true)).then(|| {
             Box::new(PreviousValues {
                 context,
@@ -184,7 +184,7 @@ pub(crate) async fn get_watch_stream(
 }
 
 fn parse_event_id(source: &str, text: &str) -> Result<ClientCursor, HttpError> {
-    let cursor = ClientCursor::parse(text).filter(|_| !text.starts_with('-'));
+    let cursor = ClientCursor::parse(text);
     cursor.ok_or_else(|| {
         HttpError::bad_request(format!("{source} must be an end offset, or the id of an event."))
     })
@@ -204,34 +204,22 @@ async fn find_position(
     let state = context.current_state();
     node_lag::check_has_log(&state)?;
     Ok(cursor.map(|cursor| {
-        if cursor.follows_records_of(&state) { cursor.position.offset } else { UNKNOWN_POSITION }
+        if cursor.is_from_log(&state) { cursor.position.offset } else { UNKNOWN_POSITION }
     }))
 }
 
 /// Makes the ids of a stream.
-struct EventIds {
-    cursors: CursorWriter,
-    is_exact: bool,
-}
+struct EventIds(CursorWriter);
 
 impl EventIds {
-    /// The id for an end offset within the state of `cursors`.
+    /// The id for an end offset within the state of the writer.
     fn at_offset(&self, offset: Offset) -> String {
-        let position = DeltaPosition::at_offset(offset);
-        if self.is_exact {
-            self.cursors.text(position, offset)
-        } else {
-            self.cursors.number(position).to_string()
-        }
+        self.0.text(DeltaPosition::at_offset(offset), offset)
     }
 
     /// The id for an end offset within a batch of this epoch, which may be newer than that state.
     fn in_epoch(&self, offset: Offset, epoch: Epoch) -> String {
-        if self.is_exact {
-            self.cursors.text_in_epoch(DeltaPosition::at_offset(offset), offset, epoch)
-        } else {
-            self.at_offset(offset)
-        }
+        self.0.text_in_epoch(DeltaPosition::at_offset(offset), offset, epoch)
     }
 }
 
@@ -256,7 +244,6 @@ struct Watcher {
     rights: Option<StreamRights>,
     filter: ChangeFilter,
     should_fold_entries: bool,
-    has_exact_ids: bool,
     /// `None`: the client wants no old values.
     previous_values: Option<Box<PreviousValues>>,
     /// The last state of the quorum that was sent.
@@ -288,7 +275,7 @@ impl Watcher {
             let (rights_tag, sees_quorum) =
                 self.unchanged_rights().map(|rights| (rights.tag(), rights.describes_cluster()))?;
             let cursors = update.cursors.clone().with_rights_tag(rights_tag);
-            let ids = EventIds { cursors, is_exact: self.has_exact_ids };
+            let ids = EventIds(cursors);
             let oldest = update.log.as_ref().map_or(0, |log| log.first_offset());
             if self.next_offset < oldest {
                 // The client's position is too old, from another log, or from other rights.
@@ -426,7 +413,6 @@ mod tests {
             rights: None,
             filter,
             should_fold_entries: false,
-            has_exact_ids: false,
             previous_values: None,
             last_quorum_update,
             min_update_offset: 0,
@@ -456,7 +442,12 @@ mod tests {
             heartbeat = watcher.next_event() => heartbeat.expect("nobody has ended it"),
         };
         let heartbeat = std::str::from_utf8(&heartbeat).expect("text");
-        let offset = heartbeat.strip_prefix("id: ").expect("a mark that wakes nobody").trim_end();
+        let offset = heartbeat
+            .strip_prefix("id: ")
+            .expect("a mark that wakes nobody")
+            .split('-')
+            .next()
+            .unwrap();
         assert!(offset.parse::<Offset>().is_ok_and(|offset| offset >= 7), "{heartbeat}");
     }
 
@@ -468,7 +459,10 @@ mod tests {
         let mut watcher = test_watcher(updates, Duration::from_millis(10));
         for name in ["quorum", "warning", "warning"] {
             let event = watcher.next_event().await.expect("nobody has ended it");
-            assert!(event.starts_with(format!("event: {name}\nid: 0\n").as_bytes()), "{event:?}");
+            assert!(
+                event.starts_with(format!("event: {name}\nid: 0-0-0-0\n").as_bytes()),
+                "{event:?}"
+            );
         }
     }
 
@@ -489,6 +483,6 @@ mod tests {
             () = commits => None,
             next_event = watcher.next_event() => next_event,
         };
-        assert_eq!(next_event.as_deref(), Some(&b"id: 10\n\n"[..]));
+        assert_eq!(next_event.as_deref(), Some(&b"id: 10-0-10-0\n\n"[..]));
     }
 }

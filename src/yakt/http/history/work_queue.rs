@@ -45,6 +45,11 @@ impl WorkQueue {
         Self { waiting_permits, read_queue: LargeReadQueue::new(thread_name) }
     }
 
+    /// This queue with a limit of its own, for a download that has begun. It has one request at a time, which is never refused.
+    pub(crate) fn for_download(&self) -> Self {
+        Self { waiting_permits: Arc::new(Semaphore::new(1)), read_queue: self.read_queue.clone() }
+    }
+
     /// Runs this on the thread of the queue when all earlier work is done.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
@@ -63,10 +68,7 @@ impl WorkQueue {
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,
     ) -> Result<T, HttpError> {
-        self.read_queue.run(work).await?.map_err(|error| {
-            tracing::error!("a long request failed: {error:#}");
-            refusal::internal().into()
-        })
+        self.read_queue.run(work).await?.map_err(internal_error)
     }
 
     /// Creates and encodes a response: at once if it looks at few `items`, and in this queue otherwise.
@@ -75,10 +77,20 @@ impl WorkQueue {
         items: usize,
         build_response: impl FnOnce() -> R + Send + 'static,
     ) -> Response {
+        self.run_if_large(items, move || Ok(build_response().into_response())).await.into_response()
+    }
+
+    /// Works like `run`, but at once if the work looks at few `items`.
+    pub(crate) async fn run_if_large<T: Send + 'static>(
+        &self,
+        items: usize,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T, HttpError> {
         if items <= INLINE_ITEMS_MAX {
-            return build_response().into_response();
+            work().map_err(internal_error)
+        } else {
+            self.run(work).await
         }
-        self.run(move || Ok(build_response().into_response())).await.into_response()
     }
 
     /// Works like `respond`, but if only the read itself shows how many items it looks at. If it exceeds the budget of a small read, its
@@ -96,6 +108,11 @@ impl WorkQueue {
         }
         self.respond(usize::MAX, move || build_response(&ItemBudget::new(usize::MAX))).await
     }
+}
+
+fn internal_error(error: anyhow::Error) -> HttpError {
+    tracing::error!("a long request failed: {error:#}");
+    refusal::internal().into()
 }
 
 /// Counts the topics, partitions and other objects that a read looks at.

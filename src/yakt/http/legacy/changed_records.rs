@@ -14,7 +14,9 @@ use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::query_warnings::QueryWarnings;
 use crate::http::response;
 use crate::http::response::{BodyStream, HttpError, end_stamp};
-use crate::http::v1::deltas::cursor::{ClientCursor, CursorWriter, DeltaPosition};
+use crate::http::v1::deltas::cursor::{
+    ClientCursor, CursorWriter, DeltaPosition, set_cursor_header,
+};
 use crate::http::v1::deltas::json_cache::JsonCache;
 use crate::http::v1::deltas::poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
 use crate::http::v1::deltas::{
@@ -102,7 +104,7 @@ async fn answer_poll(
         changed_records_by_key(scheduler, image, rights, now, cursor, small_kinds, is_selected)
             .await?;
     let end = state.image.end_offset();
-    cursors.set_headers(&mut response, DeltaPosition::at_offset(end), end);
+    set_cursor_header(&mut response, &cursors.text(DeltaPosition::at_offset(end), end));
     Ok(response)
 }
 

@@ -39,13 +39,15 @@ use crate::http::history::state_at::RequestedState;
 use crate::http::open_connections::ShortConnection;
 use crate::http::query_parameters::query_parameters;
 use crate::http::query_warnings::QueryWarnings;
+use crate::http::read_confirmation::{ConfirmedRead, unconfirmed_error};
 use crate::http::response;
 use crate::http::response::{HttpError, end_stamp};
+use crate::http::unsupported_query_params::nearest_text;
 use yakt_core::base::ids::{Millis, Offset, Stamp};
 use yakt_core::base::text::input_grammar::{parse_duration_ms, parse_time};
 use yakt_core::image::{ChangedObject, Image, ObjectChange, ObjectKinds};
 
-use cursor::{ClientCursor, CursorWriter, DeltaPosition};
+use cursor::{ClientCursor, CursorWriter, DeltaPosition, set_cursor_header};
 use delta_json::{DeltaJson, change_to_json};
 use poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
 
@@ -127,7 +129,7 @@ pub(in crate::http) async fn cursor_from_offset(
     }
     let DeltaPosition { offset, read_start } = cursor.position;
     // Without a recovery, an offset beyond the end is the caller's mistake, which `Since::new` reports.
-    let is_trusted = cursor.is_bare_offset() && state.image.recent_recovery().is_none();
+    let is_trusted = cursor.is_trusted_offset(&state);
     let is_usable =
         (is_trusted || cursor.is_from_log(&state)) && cursor.fits_rights(&reader.rights(&state)?);
     Ok(if !is_usable {
@@ -212,8 +214,7 @@ pub(in crate::http) const CURSOR_SCHEMA: &str =
 query_parameters! {
     #[derive(Deserialize)]
     pub(crate) struct DeltasQuery {
-        /// The cursor of the last response, or its next; 0: the full state. An end offset works too, but several changes can
-        /// have the same one.
+        /// The cursor of the last response; 0: the full state. An end offset works too, unless the log was recovered.
         after: Option<String> = Schema(CURSOR_SCHEMA),
         /// A time in place of an offset: milliseconds since 1970, RFC 3339, or how long ago, like -2h.
         since: Option<String> = Schema(r#"{"anyOf": [{"type": "integer"}, {"type": "string"}]}"#),
@@ -233,9 +234,8 @@ query_parameters! {
 pub(crate) struct Deltas {
     /// Send this as after of the next request. It also names the log, so a lost change leads to a full state.
     cursor: String,
-    /// The cursor as a number, for clients of earlier releases. It is the end offset, except after a recovery and between the
-    /// pages of a full state.
-    next: i64,
+    /// The same text as cursor.
+    next: String,
     /// Log time of the last record below it.
     time: i64,
     /// true: drop your copy first. This response and its further pages have everything that you may see.
@@ -253,6 +253,7 @@ pub(crate) async fn get_deltas(
     Extension(warnings): Extension<QueryWarnings>,
     short_connection: Option<Extension<ShortConnection>>,
     shutdown: Option<Extension<ShutdownSignal>>,
+    confirmed_read: Option<Extension<ConfirmedRead>>,
     reader: ChangeReader,
     requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DeltasQuery>>,
@@ -348,7 +349,13 @@ pub(crate) async fn get_deltas(
                 // The node may have lost its leader during the wait.
                 let check = node_lag::check_is_current(&context);
                 let result = Box::pin(timeout_at(started_at + RESPONSE_TIME_MAX, check)).await;
-                result.unwrap_or(Err(NodeLag::Behind)).unwrap_or_else(|lag| lag.warn(&warnings));
+                match result.unwrap_or(Err(NodeLag::Behind)) {
+                    Err(lag) if confirmed_read.is_some() => {
+                        return Err(unconfirmed_error(lag.text()));
+                    }
+                    Err(lag) => lag.warn(&warnings),
+                    Ok(()) => {}
+                }
             }
         }
         // The connection of a waiting poll reads its next request in turn (`NextRequestTurn`).
@@ -436,7 +443,11 @@ fn parse_kinds(list: &str) -> Result<ObjectKinds, HttpError> {
         let entry = KINDS.iter().find(|(entry, _)| *entry == name);
         let (_, kind) = entry.ok_or_else(|| {
             let names: Vec<_> = KINDS.iter().map(|(name, _)| *name).collect();
-            HttpError::bad_request(format!("There is no kind {name}: {}.", names.join(", ")))
+            HttpError::bad_request(format!(
+                "There is no kind {name}: {}.{}",
+                names.join(", "),
+                nearest_text(name, names.clone())
+            ))
         })?;
         combined_kinds =
             Some(combined_kinds.map_or(*kind, |combined_kinds| combined_kinds | *kind));
@@ -547,7 +558,7 @@ fn changes_from(
 /// The last offset of the first page of a full state that has its `limit` changes at `offset`, and the start of the read.
 ///
 /// The next request must not need a tombstone that is gone, nor seem older than the caller's rights. So its cursor says when
-/// the read began. If a number cannot say that, or the caller set no limit, the page has all changes up to the oldest
+/// the read began. A caller without a limit may continue with a bare offset, so its page has all changes up to the oldest
 /// tombstones, and up to the last change of the rights.
 fn end_of_first_page(
     image: &Image,
@@ -557,10 +568,8 @@ fn end_of_first_page(
 ) -> (Offset, Offset) {
     let complete_since =
         stable_complete_since(image).max(rights.last_change_after(image, -1).unwrap_or(-1));
-    let read_start = cursor::read_start_for(image.end_offset());
-    let has_number = complete_since < read_start && image.recent_recovery().is_none();
-    if offset < complete_since && has_number && limit < CHANGES_MAX {
-        (offset, read_start)
+    if offset < complete_since && limit < CHANGES_MAX {
+        (offset, image.end_offset())
     } else {
         (offset.max(complete_since), 0)
     }
@@ -586,13 +595,14 @@ fn stream_page(
 ) -> Response {
     let cursors = CursorWriter::new(&context.current_state()).with_rights_tag(page.rights.tag());
     let (position, end_offset) = (page.end_position(), image.end_offset());
-    let (cursor, next) = (cursors.text(position, end_offset), cursors.number(position));
+    let cursor = cursors.text(position, end_offset);
+    let header_cursor = cursor.clone();
     let cache = scheduler.deltas_cache();
     let DeltaPage { start: Since { is_full_state: full, .. }, end_stamp: end, .. } = page;
     let mut response = response::stream_json(full, end, async move |body| {
         let empty_page = Deltas {
+            next: cursor.clone(),
             cursor,
-            next,
             time: end.time,
             full,
             more: end.offset < end_offset,
@@ -608,7 +618,7 @@ fn stream_page(
         };
         body.write(&prefix, page.changes(&image), write_change, &suffix).await;
     });
-    cursors.set_headers(&mut response, position, end_offset);
+    set_cursor_header(&mut response, &header_cursor);
     scheduler.throttle_response_body(response)
 }
 

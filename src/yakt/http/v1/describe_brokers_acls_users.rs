@@ -4,6 +4,7 @@ use axum::Extension;
 use axum::extract::{Query, State};
 use axum::response::Response;
 use rustc_hash::FxHashMap;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -14,6 +15,7 @@ use crate::http::HttpContext;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
 use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ItemBudget, ListQueue};
+use crate::http::page_cursor;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use yakt_core::base::ids::BrokerId;
@@ -30,32 +32,25 @@ query_parameters! {
     pub(crate) struct ListQuery {
         /// Only entries that contain this text.
         q: Option<String> = Text,
-        /// Start of the page: the next of the previous answer.
-        from: Option<String> = RowNumber,
+        /// Start of the page: the next of the previous page.
+        from: Option<String> = PageCursor,
         /// Maximum number of entries.
         limit: Option<String> = Limit(ELEMENTS_MAX),
     }
 }
 
 impl ListQuery {
-    /// The requested part of a list, and where the next one begins. `default_limit`: the number of elements without
-    /// `limit`.
-    pub(crate) fn select_page<T>(
+    /// The requested part of a list whose elements are sorted by `key`, and where the next part begins. `default_limit`: the
+    /// number of elements without `limit`.
+    pub(crate) fn select_page<T, K: Ord + Serialize + DeserializeOwned>(
         &self,
         elements: impl Iterator<Item = T>,
         default_limit: usize,
+        key: impl Fn(&T) -> K,
         text: impl Fn(&T) -> String,
         budget: &ItemBudget,
-    ) -> Result<(Vec<T>, Option<usize>), HttpError> {
-        let from = match self.from.as_deref().map(str::parse::<usize>) {
-            None => 0,
-            Some(Ok(from)) => from,
-            Some(Err(_)) => {
-                return Err(HttpError::bad_request(
-                    "from must be a number: the next of the previous answer.",
-                ));
-            }
-        };
+    ) -> Result<(Vec<T>, Option<String>), HttpError> {
+        let start: Option<K> = page_cursor::decode(self.from.as_deref())?;
         let limit = match self.limit.as_deref() {
             None => default_limit,
             requested => parse_limit(requested, ELEMENTS_MAX)?,
@@ -66,13 +61,15 @@ impl ListQuery {
         };
         let items_per_candidate = if search_text.is_empty() { 1 } else { ITEMS_PER_ELEMENT };
         let candidates = elements.take_while(|_| budget.try_consume(items_per_candidate));
-        let mut matching_items = candidates.filter(is_match).skip(from);
+        let mut matching_items = candidates
+            .skip_while(|element| start.as_ref().is_some_and(|start| key(element) < *start))
+            .filter(is_match);
         let page = matching_items
             .by_ref()
             .take(limit)
             .take_while(|_| budget.try_consume(ITEMS_PER_ELEMENT));
         let page: Vec<T> = page.collect();
-        let next_start = matching_items.next().map(|_| from.saturating_add(limit));
+        let next_start = matching_items.next().map(|element| page_cursor::encode(&key(&element)));
         Ok((page, next_start))
     }
 }
@@ -91,9 +88,9 @@ pub(crate) fn parse_limit(text: Option<&str>, max_limit: usize) -> Result<usize,
 pub(crate) struct BrokersJson {
     /// By id.
     brokers: Vec<BrokerJson>,
-    /// Ask from here on for more; absent: that was all.
+    /// Pass this as from to get the next page; absent: that was all.
     #[serde(skip_serializing_if = "Option::is_none")]
-    next: Option<usize>,
+    next: Option<String>,
 }
 
 /// `GET /v1/brokers`. The search also finds racks, hosts, ids, and `fenced` brokers.
@@ -118,8 +115,13 @@ fn list_brokers(
         let rack = broker.rack.as_deref().unwrap_or_default();
         format!("{} {state} {rack} {}", broker.id.0, hosts.join(" "))
     };
-    let (page, next_page_start) =
-        query.select_page(image.brokers(), usize::MAX, search_text, budget)?;
+    let (page, next_page_start) = query.select_page(
+        image.brokers(),
+        usize::MAX,
+        |broker| broker.id.0,
+        search_text,
+        budget,
+    )?;
     let out_of_sync = count_out_of_sync_replicas(image, &page, budget);
     let brokers = page.into_iter();
     let brokers = brokers.map(|broker| {
@@ -215,8 +217,8 @@ impl From<&AccessControlEntryRecord> for AclEntryJson {
 pub(crate) struct AclsJson {
     /// Those that match. With a topic, a group or a principal, denials come first.
     acls: Vec<AclEntryJson>,
-    /// Ask from here on for more; null: that was all.
-    next: Option<usize>,
+    /// Pass this as from to get the next page; null: that was all.
+    next: Option<String>,
     /// Principals to which no entry applies, because they may do everything: `super.users` of this controller.
     super_users: Vec<String>,
     /// Whether all users may access a resource without ACLs: `allow.everyone.if.no.acl.found` of this controller.
@@ -270,7 +272,13 @@ fn list_acls(
     };
     let text = |acl: &&AccessControlEntryRecord| ReadableAcl(acl).to_string();
     let (page, next_start) = if resource.is_none() && principal.is_none() {
-        list.select_page(image.acls().map(|acl| &acl.value), ELEMENTS_MAX, text, budget)?
+        list.select_page(
+            image.acls().map(|acl| &acl.value),
+            ELEMENTS_MAX,
+            |acl| acl.id,
+            text,
+            budget,
+        )?
     } else {
         let mut matching_acls: Vec<_> = match &resource {
             _ if !budget.try_consume(image.acl_count()) => Vec::new(),
@@ -281,9 +289,19 @@ fn list_acls(
                 .filter(matches_principal)
                 .collect(),
         };
-        // Stable: the order of resources stays.
-        matching_acls.sort_by_key(|acl| acl.permission_type);
-        list.select_page(matching_acls.into_iter(), ELEMENTS_MAX, text, budget)?
+        let key = |acl: &&AccessControlEntryRecord| {
+            let resource = (acl.resource_type, acl.resource_name.clone(), acl.pattern_type);
+            (
+                acl.permission_type,
+                resource,
+                acl.principal.clone(),
+                acl.host.clone(),
+                acl.operation,
+                acl.id,
+            )
+        };
+        matching_acls.sort_by_cached_key(key);
+        list.select_page(matching_acls.into_iter(), ELEMENTS_MAX, key, text, budget)?
     };
     let body = AclsJson {
         acls: page.into_iter().map(AclEntryJson::from).collect(),
@@ -299,8 +317,8 @@ fn list_acls(
 #[derive(Serialize, ToSchema)]
 pub(crate) struct UsersJson {
     users: Vec<CredentialJson>,
-    /// Ask from here on for more; null: that was all.
-    next: Option<usize>,
+    /// Pass this as from to get the next page; null: that was all.
+    next: Option<String>,
 }
 
 /// `GET /v1/users`.
@@ -315,6 +333,7 @@ pub(crate) async fn list_users(
         let (page, next_page_start) = query.select_page(
             credentials,
             ELEMENTS_MAX,
+            |credential| (credential.mechanism, credential.name.clone()),
             |credential| credential.name.clone(),
             budget,
         )?;

@@ -255,9 +255,9 @@ fn describe_resource_configs(
 pub(crate) struct QuotasJson {
     /// By entity.
     quotas: Vec<QuotaJson>,
-    /// Ask from here on for more; null: that was all.
+    /// Pass this as from to get the next page; null: that was all.
     #[schema(required = true)]
-    next: Option<usize>,
+    next: Option<String>,
 }
 
 /// `GET /v1/quotas`.
@@ -271,6 +271,7 @@ pub(crate) async fn list_quotas(
         let (page, next_page_start) = query.select_page(
             image.quotas(),
             ELEMENTS_MAX,
+            |(entity, _)| entity.0.clone(),
             |(entity, _)| quota_key(entity),
             budget,
         )?;

@@ -38,17 +38,11 @@ pub(crate) const SELECTION: &[Parameter] = &[
     },
 ];
 
-/// An unknown parameter is refused: a misspelled `topics` would elect in every topic.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
 struct ElectQuery {
     topics: Option<String>,
     partitions: Option<String>,
     broker: Option<i32>,
-    #[serde(rename = "dry_run")]
-    _dry_run: Option<String>,
-    #[serde(rename = "consistent")]
-    _consistent: Option<String>,
 }
 
 /// `GET /v1/elect` plans, and `POST /v1/elect` elects.

@@ -15,7 +15,7 @@ use super::list_topics::{SizeSourcesJson, request_sizes};
 use super::partition_conditions::{
     self, ConditionContext, PartitionCondition, PartitionConditions,
 };
-use super::partition_search::{BrokerRole, PartitionFilter, PartitionSearch};
+use super::partition_search::{BrokerRole, PartitionFilter, PartitionSearch, sort_key};
 use crate::client::broker_files::BrokerFileCache;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
@@ -23,6 +23,7 @@ use crate::http::broker_configs::InheritedConfigs;
 use crate::http::extractors::{CheckedExtractor, parse_flag};
 use crate::http::history::state_at::RequestedState;
 use crate::http::history::work_queue::{ItemBudget, ListQueue};
+use crate::http::page_cursor;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use crate::http::size_measurement::{SizeCache, SizeMeasurement};
@@ -35,13 +36,11 @@ use yakt_core::rules::configs::MIN_INSYNC_REPLICAS;
 /// Maximum number of partitions in a response.
 const PARTITIONS_MAX: usize = 10_000;
 
-const ROLES: [&str; 3] = ["replica", "leader", "out_of_sync"];
-
 query_parameters! {
     #[derive(Deserialize)]
     pub(crate) struct PartitionListQuery {
         /// Only partitions in this condition.
-        state: Option<String> = Schema(partition_conditions::SCHEMA),
+        state: Option<String> = OneOf(&partition_conditions::NAMES),
         /// Only partitions of this broker.
         broker: Option<String> = Range(0, i32::MAX.into()),
         /// With broker: only those that it leads, or whose replica on it is out of sync; default: all that it hosts.
@@ -52,8 +51,8 @@ query_parameters! {
         counts: Option<String> = Flag,
         /// true: ask the brokers for the sizes, which takes up to 15 seconds. Not with at.
         sizes: Option<String> = Flag,
-        /// Start of the page: the next of the previous answer.
-        from: Option<String> = RowNumber,
+        /// Start of the page: the next of the previous page.
+        from: Option<String> = PageCursor,
         /// Maximum number of partitions.
         limit: Option<String> = Limit(PARTITIONS_MAX),
     }
@@ -65,9 +64,9 @@ pub(crate) struct PartitionsJson {
     partitions: Vec<ListedPartitionJson>,
     /// How many match, with those of all pages.
     total: usize,
-    /// Ask from here on for more; null: that was all.
+    /// Pass this as from to get the next page; null: that was all.
     #[schema(required = true)]
-    next: Option<usize>,
+    next: Option<String>,
     /// With the parameter `counts`: how many partitions are in which condition; those with none are left out.
     #[serde(skip_serializing_if = "Option::is_none")]
     counts: Option<BTreeMap<&'static str, usize>>,
@@ -165,8 +164,11 @@ pub(crate) async fn list_partitions(
             can_describe_all: authorizer.allows_everything(),
             budget,
         };
-        let (partitions, total) = search.find_page();
-        let end = filter.skip_count + partitions.len();
+        let (mut partitions, total) = search.find_page();
+        let next = partitions
+            .get(filter.limit)
+            .map(|(partition, _)| page_cursor::encode(&sort_key(*partition)));
+        partitions.truncate(filter.limit);
         let assumed_min_isr = inherited_min_isr.assumption.and(inherited_min_isr.value.as_deref());
         let partitions = partitions
             .into_iter()
@@ -175,7 +177,7 @@ pub(crate) async fn list_partitions(
         let page = PartitionsJson {
             partitions,
             total,
-            next: (end < total).then_some(end),
+            next,
             counts: filter
                 .should_include_counts
                 .then(|| search.count_conditions().counts_by_name()),
@@ -188,23 +190,12 @@ pub(crate) async fn list_partitions(
 }
 
 impl PartitionFilter {
+    /// The names of conditions and roles are checked before.
     fn from_query(query: PartitionListQuery) -> Result<Self, HttpError> {
-        let condition = query.state.map(|name| {
-            PartitionCondition::from_name(&name).ok_or_else(|| {
-                let names = partition_conditions::NAMES.join(", ");
-                HttpError::bad_request(format!("state must be one of {names}."))
-            })
-        });
         let role = match query.role.as_deref() {
-            None | Some("replica") => BrokerRole::Replica,
             Some("leader") => BrokerRole::Leader,
             Some("out_of_sync") => BrokerRole::OutOfSync,
-            Some(_) => {
-                return Err(HttpError::bad_request(format!(
-                    "role must be one of {}.",
-                    ROLES.join(", ")
-                )));
-            }
+            _ => BrokerRole::Replica,
         };
         let broker = query.broker.map(|id| match id.parse() {
             Ok(id) if id >= 0 => Ok((BrokerId(id), role)),
@@ -213,9 +204,8 @@ impl PartitionFilter {
         if query.role.is_some() && broker.is_none() {
             return Err(HttpError::bad_request("role needs broker."));
         }
-        let from = query.from.as_deref().map_or(Ok(0), str::parse::<u32>);
         Ok(Self {
-            condition: condition.transpose()?,
+            condition: query.state.as_deref().and_then(PartitionCondition::from_name),
             broker: broker.transpose()?,
             topic: query.topic,
             should_include_counts: query
@@ -223,9 +213,7 @@ impl PartitionFilter {
                 .as_deref()
                 .map_or(Ok(false), str::parse)
                 .map_err(|_| HttpError::bad_request("counts must be true or false."))?,
-            skip_count: from.map_err(|_| {
-                HttpError::bad_request("from must be a number: the next of the previous answer.")
-            })? as usize,
+            start: page_cursor::decode(query.from.as_deref())?.unwrap_or_default(),
             limit: parse_limit(query.limit.as_deref(), PARTITIONS_MAX)?,
         })
     }

@@ -2,6 +2,7 @@
 
 mod topic_filter;
 mod topic_lister;
+mod topic_order;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use self::topic_filter::TopicFilter;
+use self::topic_order::TopicOrder;
 use super::partition_conditions;
 use crate::client::broker_files::BrokerFileCache;
 use crate::http::HttpContext;
@@ -41,7 +43,7 @@ query_parameters! {
         /// Only topics whose name contains this text.
         q: Option<String> = Text,
         /// Only topics with a partition in this condition.
-        state: Option<String> = Schema(partition_conditions::SCHEMA),
+        state: Option<String> = OneOf(&partition_conditions::NAMES),
         /// Only topics that set this key themselves, like retention.ms; *: any key.
         config: Option<String> = Text,
         /// false: leave out internal topics, whose names begin with two underscores.
@@ -49,13 +51,13 @@ query_parameters! {
         /// true: ask the brokers for the sizes, which takes up to 15 seconds. Not with at; sort=size implies it.
         sizes: Option<String> = Flag,
         /// Order of the topics.
-        sort: Option<String> = OneOf(&["name", "partitions", "replication_factor", "state", "min_insync_replicas", "retention", "cleanup_policy", "settings", "size"]),
+        sort: Option<String> = OneOf(&TopicOrder::NAMES),
         /// asc or desc.
         order: Option<String> = OneOf(&["asc", "desc"]),
-        /// Start at this name; only in the order of names.
+        /// Start of the page: the next of the previous page. In the ascending order of names, it can be any name.
         from: Option<String> = Text,
-        /// Number of topics to skip.
-        skip: Option<String> = RowNumber,
+        /// Number of topics to skip; only with an offset in at.
+        skip: Option<String> = Range(0, u32::MAX.into()),
         /// Maximum number of topics.
         limit: Option<String> = Limit(TOPICS_MAX),
     }
@@ -68,7 +70,7 @@ pub(crate) struct TopicsJson {
     topics: Vec<TopicJson>,
     /// How many match, with those of all pages. With `from`, earlier ones do not count.
     total: usize,
-    /// Ask from here on for more; null: that was all.
+    /// Pass this as from to get the next page; null: that was all.
     #[schema(required = true)]
     next: Option<String>,
     /// The unfenced brokers that have not reported their configuration file; absent if all have, and for a caller that may
@@ -165,7 +167,7 @@ pub(crate) async fn list_topics(
     requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<TopicsQuery>>,
 ) -> Result<Response, HttpError> {
-    let filter = TopicFilter::from_query(query)?;
+    let filter = TopicFilter::from_query(query, requested_state.is_fixed)?;
     let settings = Arc::clone(&context.settings);
     let sizes =
         request_sizes(filter.needs_sizes, &context, &http_caller, &requested_state, &size_cache)?;

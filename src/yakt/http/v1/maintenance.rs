@@ -50,17 +50,12 @@ pub(crate) struct CanStopQuery {
     strict: bool,
 }
 
-/// The parameters of a change. An unknown one is refused: a misspelled `if_can_stop` would look like a yes.
+/// The parameters of a change.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
 struct DemoteQuery {
     if_can_stop: Option<bool>,
     #[serde(default)]
     strict: bool,
-    #[serde(rename = "dry_run")]
-    _dry_run: Option<String>,
-    #[serde(rename = "consistent")]
-    _consistent: Option<String>,
 }
 
 type Client = Extension<Arc<HttpCaller>>;

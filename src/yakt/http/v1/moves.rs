@@ -105,9 +105,8 @@ pub(crate) const PAUSE: &[Parameter] = &[Parameter {
     kind: ParameterKind::Flag,
 }];
 
-/// The parameters of all changes. An unknown one is refused: a misspelled `topics` would move every topic.
+/// The parameters of all changes.
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
 pub(crate) struct MovesQuery {
     throttle: Option<String>,
     to: Option<i32>,
@@ -119,10 +118,6 @@ pub(crate) struct MovesQuery {
     leaders_only: Option<bool>,
     factor: Option<i16>,
     paused: Option<bool>,
-    #[serde(rename = "dry_run")]
-    _dry_run: Option<String>,
-    #[serde(rename = "consistent")]
-    _consistent: Option<String>,
 }
 
 impl MovesQuery {

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
+use serde::{Deserialize, Serialize};
+
 use crate::http::HttpContext;
 use crate::http::history::state_at::RequestedState;
 use yakt_core::base::ids::BrokerId;
@@ -57,10 +59,6 @@ pub(crate) const NAMES: [&str; TABLE.len()] = {
     }
     names
 };
-
-/// The names of the conditions as a JSON schema.
-pub(crate) const SCHEMA: &str = r#"{"type": "string", "enum": ["offline", "under_min_isr", "under_replicated",
-    "reassigning", "one_rack", "at_min_isr", "not_preferred", "unclean_election", "no_spare_replica"]}"#;
 
 impl PartitionCondition {
     /// The condition with this name.
@@ -157,7 +155,7 @@ impl PartitionConditions {
 }
 
 /// How many partitions are in each condition.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct ConditionCounts([usize; TABLE.len()]);
 
 impl ConditionCounts {
@@ -222,10 +220,4 @@ impl BrokerRacks {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn schema_lists_all_condition_names() {
-        let schema: serde_json::Value = serde_json::from_str(SCHEMA).expect("JSON");
-        assert_eq!(schema["enum"], serde_json::json!(NAMES));
-    }
 }

@@ -6,7 +6,7 @@ use super::partition_conditions::{
     are_all_replicas_in_sync,
 };
 use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ItemBudget};
-use yakt_core::base::ids::BrokerId;
+use yakt_core::base::ids::{BrokerId, PartitionIndex};
 use yakt_core::image::{Image, PartitionCursor, PartitionView, TopicView};
 
 /// An index is used if it has at most one in this many partitions. Otherwise reading all of them in order is faster than
@@ -19,7 +19,8 @@ pub(super) struct PartitionFilter {
     pub(super) broker: Option<(BrokerId, BrokerRole)>,
     pub(super) topic: Option<String>,
     pub(super) should_include_counts: bool,
-    pub(super) skip_count: usize,
+    /// The [`sort_key`] at which the page begins.
+    pub(super) start: (String, PartitionIndex),
     pub(super) limit: usize,
 }
 
@@ -44,18 +45,22 @@ pub(super) struct PartitionSearch<'a> {
 /// A partition with `min.insync.replicas` of its topic.
 type Candidate<'a> = (PartitionView<'a>, i32);
 
+/// Partitions are listed by topic and index.
+pub(super) fn sort_key(partition: PartitionView<'_>) -> (&str, PartitionIndex) {
+    (partition.topic_name(), partition.index())
+}
+
 impl<'a> PartitionSearch<'a> {
-    /// The requested page, ordered by topic and index, and the number of matches on all pages.
+    /// The requested page with the first partition of the next one, and the number of matches on all pages.
     pub(super) fn find_page(&self) -> (Vec<(PartitionView<'a>, PartitionConditions)>, usize) {
-        let PartitionFilter { skip_count: from, limit, .. } = *self.filter;
         let counted_total = self.total_from_counters();
-        if let Some(total) = counted_total.filter(|total| *total <= from) {
-            return (Vec::new(), total);
+        if counted_total == Some(0) {
+            return (Vec::new(), 0);
         }
         // If the matches are spread evenly, the page ends after this many partitions.
         let partitions = self.image.counts().partitions;
         let scan_size = counted_total
-            .map_or(usize::MAX, |total| (from + limit).saturating_mul(partitions / total));
+            .map_or(usize::MAX, |total| self.filter.limit.saturating_mul(partitions / total));
         let (page, total) = match self.index_size(self.filter.condition) {
             Some(index_size) if index_size < scan_size => self.page_from_index(),
             _ => self.page_from_scan(counted_total),
@@ -75,7 +80,7 @@ impl<'a> PartitionSearch<'a> {
         if self.index_size(None).is_some() {
             self.indexed_candidates(None).for_each(count);
         } else {
-            for (topic, min_isr) in self.visible_topics() {
+            for (topic, min_isr) in self.visible_topics("") {
                 self.topic_partitions(topic).for_each(|partition| count((partition, min_isr)));
             }
         }
@@ -137,58 +142,66 @@ impl<'a> PartitionSearch<'a> {
         let mut matching_partitions: Vec<_> =
             candidates.filter(|candidate| self.matches(*candidate)).collect();
         let total = matching_partitions.len();
+        matching_partitions.retain(|(partition, _)| !self.is_before_page(*partition));
         if self.budget.try_consume(total) {
-            matching_partitions
-                .sort_by_cached_key(|(partition, _)| (partition.topic_name(), partition.index()));
+            matching_partitions.sort_by_cached_key(|(partition, _)| sort_key(*partition));
         }
-        (
-            matching_partitions
-                .into_iter()
-                .skip(self.filter.skip_count)
-                .take(self.filter.limit)
-                .collect(),
-            total,
-        )
+        matching_partitions.truncate(self.filter.limit + 1);
+        (matching_partitions, total)
     }
 
-    /// Reads the topics in order: up to the end of the page if the total is known, else all of them.
+    /// Reads the topics in order: those of the page if the total is known, else all of them.
     fn page_from_scan(&self, counted_total: Option<usize>) -> (Vec<Candidate<'a>>, usize) {
-        let PartitionFilter { condition, broker, skip_count: from, limit, .. } = *self.filter;
-        let end = (from + limit).min(counted_total.unwrap_or(usize::MAX));
-        let mut page = Vec::new();
-        let mut position = 0;
-        for (topic, min_isr) in self.visible_topics() {
-            let candidates = self.topic_partitions(topic).map(|partition| (partition, min_isr));
-            if condition.is_none() && broker.is_none() {
+        let PartitionFilter {
+            condition, broker, limit, start: (ref first_topic, first_index), ..
+        } = *self.filter;
+        let is_unfiltered = condition.is_none() && broker.is_none();
+        let (mut page, mut total) = (Vec::new(), 0);
+        for (topic, min_isr) in
+            self.visible_topics(if counted_total.is_some() { first_topic } else { "" })
+        {
+            if is_unfiltered {
                 // All its partitions match, so those outside of the page need not be read.
-                let skip_count = from.saturating_sub(position);
-                if skip_count < topic.partition_count() {
-                    page.extend(candidates.take(end.saturating_sub(position)).skip(skip_count));
+                total += topic.partition_count();
+                if topic.name() >= first_topic.as_str() {
+                    let partitions = topic.partitions_from(if topic.name() == first_topic {
+                        first_index
+                    } else {
+                        0
+                    });
+                    let partitions = partitions
+                        .take(limit + 1 - page.len())
+                        .take_while(|_| self.budget.try_consume(1));
+                    page.extend(partitions.map(|partition| (partition, min_isr)));
                 }
-                position += topic.partition_count();
             } else {
+                let candidates = self.topic_partitions(topic).map(|partition| (partition, min_isr));
                 for candidate in candidates.filter(|candidate| self.matches(*candidate)) {
-                    if (from..end).contains(&position) {
+                    total += 1;
+                    if page.len() <= limit && !self.is_before_page(candidate.0) {
                         page.push(candidate);
                     }
-                    position += 1;
-                    if counted_total.is_some() && position >= end {
+                    if counted_total.is_some() && page.len() > limit {
                         break;
                     }
                 }
             }
-            if counted_total.is_some() && position >= end {
+            if counted_total.is_some() && page.len() > limit {
                 break;
             }
         }
-        (page, counted_total.unwrap_or(position))
+        (page, counted_total.unwrap_or(total))
     }
 
-    /// The requested topics that the caller may describe, with their `min.insync.replicas`.
-    fn visible_topics(&self) -> impl Iterator<Item = (TopicView<'a>, i32)> {
+    fn is_before_page(&self, partition: PartitionView<'_>) -> bool {
+        sort_key(partition) < (&self.filter.start.0, self.filter.start.1)
+    }
+
+    /// The requested topics that the caller may describe, from this name on, with their `min.insync.replicas`.
+    fn visible_topics(&self, first_name: &str) -> impl Iterator<Item = (TopicView<'a>, i32)> {
         let (single, all_topics) = match &self.filter.topic {
             Some(name) => (self.image.topic_by_name(name), None),
-            None => (None, Some(self.image.topics())),
+            None => (None, Some(self.image.topics_from(first_name))),
         };
         let topics = single.into_iter().chain(all_topics.into_iter().flatten());
         let topics = topics.take_while(|_| self.budget.try_consume(1));
@@ -268,7 +281,7 @@ mod tests {
     fn partition_filter(
         condition: Option<PartitionCondition>,
         broker: Option<(i32, BrokerRole)>,
-        skip_count: usize,
+        start: i32,
     ) -> PartitionFilter {
         let broker = broker.map(|(id, role)| (BrokerId(id), role));
         PartitionFilter {
@@ -276,7 +289,7 @@ mod tests {
             broker,
             topic: None,
             should_include_counts: false,
-            skip_count,
+            start: (format!("t{:05}", start / 10), start % 10),
             limit: 13,
         }
     }
@@ -303,7 +316,7 @@ mod tests {
     }
 
     fn assert_equals_full_scan(search: &PartitionSearch<'_>) {
-        let PartitionFilter { condition, broker, skip_count: from, limit, .. } = *search.filter;
+        let PartitionFilter { condition, broker, ref start, limit, .. } = *search.filter;
         let topics = search.image.topics();
         let visible_topics = topics.filter(|topic| (search.min_isr_lookup)(topic.name()).is_some());
         let on_broker: Vec<_> = visible_topics
@@ -313,14 +326,18 @@ mod tests {
         let key = |partition: &PartitionView<'_>| (partition.topic_id(), partition.index());
         let matching_partitions =
             on_broker.iter().filter(|partition| search.matches((**partition, 2)));
-        let expected: Vec<_> =
-            matching_partitions.clone().skip(from).take(limit).map(key).collect();
+        let expected: Vec<_> = matching_partitions
+            .clone()
+            .filter(|it| (it.topic_name().to_owned(), it.index()) >= *start)
+            .take(limit + 1)
+            .map(key)
+            .collect();
         let (page, total) = search.find_page();
         let page: Vec<_> = page.iter().map(|(partition, _)| key(partition)).collect();
         assert_eq!(
             (page, total),
             (expected, matching_partitions.count()),
-            "{condition:?} {broker:?} {from}"
+            "{condition:?} {broker:?} {start:?}"
         );
         if condition.is_none() {
             let mut counts = ConditionCounts::default();

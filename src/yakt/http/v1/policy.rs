@@ -16,12 +16,13 @@ use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{CheckedExtractor, read_body};
 use crate::http::history::state_at::RequestedState;
 use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ListQueue};
+use crate::http::page_cursor;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
 use yakt_core::api::yakt_only::required_acls::CHANGE_POLICY;
 use yakt_core::api::yakt_only::{PolicyAction, PolicyRequest};
 use yakt_core::image::{Image, TopicView};
-use yakt_core::rules::policy::report::{LISTED_MAX, PolicyListing, PolicyReport};
+use yakt_core::rules::policy::report::{LISTED_MAX, PolicyListing, PolicyPosition, PolicyReport};
 use yakt_core::rules::policy::{self, file};
 
 /// The permissions of all changes.
@@ -36,8 +37,10 @@ query_parameters! {
     pub(crate) struct PolicyQuery {
         /// Only the violations and the protection of this topic.
         topic: Option<String> = Text,
-        /// Number of violations, and of protected topics, to skip.
-        skip: Option<String> = RowNumber,
+        /// Start of the page: the next of the previous page.
+        from: Option<String> = PageCursor,
+        /// Number of violations, and of protected topics, to skip; only with an offset in at.
+        skip: Option<String> = Range(0, u32::MAX.into()),
         /// Maximum number of violations, and of protected topics.
         limit: Option<String> = Limit(LISTED_MAX),
     }
@@ -54,17 +57,20 @@ pub(crate) async fn get_policy(
     requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PolicyQuery>>,
 ) -> Result<Response, HttpError> {
-    let skip = query.skip.as_deref().map_or(Ok(0), str::parse::<u32>);
     let listing = PolicyListing {
         topic: query.topic,
-        skip: skip.map_err(|_| HttpError::bad_request("skip must be a whole number."))? as usize,
+        start: page_cursor::decode(query.from.as_deref())?,
+        skip: page_cursor::parse_skip(query.skip.as_deref(), requested_state.is_fixed)?,
         limit: parse_limit(query.limit.as_deref(), LISTED_MAX)?,
     };
     let items = listing_item_count(requested_state.image(), &listing);
     let report = move || {
         let view = client.read_context(&requested_state.latest_state, &context.settings);
         let image = requested_state.image();
-        JsonReply::at_image_end(image, PolicyReport::of(&view, None, image, &listing))
+        let mut report = PolicyReport::of(&view, None, image, &listing);
+        report.next =
+            (report.rest != PolicyPosition::default()).then(|| page_cursor::encode(&report.rest));
+        JsonReply::at_image_end(image, report)
     };
     Ok(queue.respond(items, report).await)
 }
@@ -126,7 +132,7 @@ async fn submit_policy_action(
     topic: Option<String>,
     dry_run: &DryRun,
 ) -> PolicyReply {
-    let listing = Some(PolicyListing { topic, skip: 0, limit: LISTED_MAX });
+    let listing = Some(PolicyListing { topic, limit: LISTED_MAX, ..PolicyListing::default() });
     let request = PolicyRequest { action, is_dry_run: dry_run.is_requested()?, listing };
     context.send_operation(request, client).await
 }

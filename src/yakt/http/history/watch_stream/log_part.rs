@@ -21,9 +21,6 @@ const PART_BYTES: usize = 16 * 1024;
 /// Most texts that a part keeps for further streams with the same filter. The longest ones stay.
 const TEXTS_MAX: usize = 16;
 
-/// Whether the entries of a text are folded, and whether its ids are exact.
-type TextForm = (bool, bool);
-
 /// Whole batches of the log.
 pub(super) struct DescribedPart {
     /// The position of its streams, which may be inside the first batch.
@@ -32,7 +29,8 @@ pub(super) struct DescribedPart {
     /// Whether a change shows an id in place of a name.
     pub(super) has_unknown_names: bool,
     batches: Vec<(Batch, Vec<DescribedEntry>)>,
-    texts: Mutex<Vec<(ChangeFilter, TextForm, Bytes)>>,
+    /// With the filter, and whether the entries are folded.
+    texts: Mutex<Vec<(ChangeFilter, bool, Bytes)>>,
 }
 
 /// All changes of one origin.
@@ -81,14 +79,14 @@ impl DescribedPart {
 
     /// The events for a filter.
     pub(super) fn text(&self, filter: &ChangeFilter, folds: bool, ids: &EventIds) -> Bytes {
-        let (mut texts, form) = (lock(&self.texts), (folds, ids.is_exact));
-        if let Some((.., text)) = texts.iter().find(|text| (&text.0, text.1) == (filter, form)) {
+        let mut texts = lock(&self.texts);
+        if let Some((.., text)) = texts.iter().find(|text| (&text.0, text.1) == (filter, folds)) {
             return text.clone();
         }
         let text = self.render_entries(&self.entries(filter, folds), ids);
         if texts.get(TEXTS_MAX - 1).is_none_or(|(.., shortest)| shortest.len() < text.len()) {
             let position = texts.partition_point(|(.., other)| other.len() >= text.len());
-            texts.insert(position, (filter.clone(), form, text.clone()));
+            texts.insert(position, (filter.clone(), folds, text.clone()));
             texts.truncate(TEXTS_MAX);
         }
         text

@@ -1,17 +1,11 @@
 //! The cursors of deltas and of `/v1/watch`: what a response gives to its client, and whether one that comes back belongs to
 //! this log.
 //!
-//! An offset alone does not show that, because a recovery uses offsets again. So the *exact* cursor is a text that also names
-//! the state that the response was made from, by its end offset and epoch. No epoch occurs in two logs. For a reader
-//! that does not see everything, a fifth number names its rights.
+//! An offset alone does not show that, because a recovery uses offsets again. So a cursor is a text that also names the state
+//! that the response was made from, by its end offset and epoch. No epoch occurs in two logs. For a reader that does not see
+//! everything, a fifth number names its rights.
 //!
-//! Clients of earlier releases send a number back. It is the offset, with two exceptions:
-//!
-//! - For a day after a recovery, the number also names the recovery, and a bare offset counts as one of the lost log.
-//! - Between the pages of a full state that is older than the oldest tombstone, the number is negative and also says when
-//!   the first page was made: the client needs only the deletions since then.
-//!
-//! All numbers are exact as floats. An older node answers the first kind with 400, and the second with the full state.
+//! A client can also send a bare offset, which counts only in a log that was never recovered.
 
 use axum::http::{HeaderName, HeaderValue};
 use axum::response::Response;
@@ -20,18 +14,12 @@ use imbl::Vector;
 use crate::feed::PublishedState;
 use crate::feed::metadata_log::EpochStart;
 use crate::http::auth::reader_rights::ReaderRights;
-use crate::http::response::OFFSET;
-use yakt_core::base::ids::{Epoch, Millis, Offset};
+use yakt_core::base::ids::{Epoch, Offset};
 
-/// The header with the exact cursor.
+/// The header with the cursor.
 const CURSOR: HeaderName = HeaderName::from_static("yakt-cursor");
-/// The numbers after a recovery: this one, plus the tag of the recovery times [`TAG_UNIT`], plus the offset.
-const TAGGED_MIN: i64 = 1_000_000_000_000_000;
-const TAG_UNIT: i64 = 100_000_000_000;
-const TAG_COUNT: i64 = 70_000;
-/// A negative number has this many bits for the offset. Above them is the start of the read, in units of [`START_UNIT`].
-const OFFSET_BITS: u32 = 32;
-const START_UNIT: Offset = 4_096;
+/// No log has an offset from here on. Releases up to 0.7.0 gave such numbers, and negative ones, in place of some cursors.
+const FOREIGN_NUMBER_MIN: i64 = 1_000_000_000_000_000;
 
 /// A position in the changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,11 +37,6 @@ impl DeltaPosition {
     }
 }
 
-/// The latest `read_start` that a number can hold, for a read that begins at this end offset.
-pub(super) fn read_start_for(end_offset: Offset) -> Offset {
-    if end_offset < 1 << OFFSET_BITS { end_offset - end_offset % START_UNIT } else { 0 }
-}
-
 /// A cursor that a client has sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::http) struct ClientCursor {
@@ -65,9 +48,10 @@ pub(in crate::http) struct ClientCursor {
 /// What a cursor says about the log that it comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CursorSource {
+    /// It is a bare offset.
     Unknown,
-    /// The log after the recovery with this tag.
-    Recovery(i64),
+    /// It is a number that is no offset.
+    Foreign,
     /// The log that had this end offset and last epoch.
     State(Offset, Epoch),
 }
@@ -87,28 +71,12 @@ impl ClientCursor {
         (offset.max(read_start) <= end_offset).then_some(Self { position, source, rights_tag })
     }
 
-    /// Reads a number. A negative one that no response has given means the start.
     pub(in crate::http) fn from_number(number: i64) -> Self {
-        let mut source = CursorSource::Unknown;
-        let position = match number {
-            TAGGED_MIN.. => {
-                source = CursorSource::Recovery((number - TAGGED_MIN) / TAG_UNIT);
-                DeltaPosition::at_offset(number % TAG_UNIT)
-            }
-            0.. => DeltaPosition::at_offset(number),
-            _ => {
-                let bits = number.saturating_neg();
-                let offset = bits & ((1 << OFFSET_BITS) - 1);
-                let read_start = (bits >> OFFSET_BITS) * START_UNIT;
-                let is_given = offset < read_start && read_start < 1 << OFFSET_BITS;
-                if is_given {
-                    DeltaPosition { offset, read_start }
-                } else {
-                    DeltaPosition::default()
-                }
-            }
+        let (offset, source) = match number {
+            0..FOREIGN_NUMBER_MIN => (number, CursorSource::Unknown),
+            _ => (0, CursorSource::Foreign),
         };
-        Self { position, source, rights_tag: None }
+        Self { position: DeltaPosition::at_offset(offset), source, rights_tag: None }
     }
 
     pub(in crate::http) fn is_exact(self) -> bool {
@@ -120,16 +88,16 @@ impl ClientCursor {
         !self.is_exact() || self.rights_tag == rights.tag()
     }
 
-    /// Whether it is an offset and nothing else.
-    pub(super) fn is_bare_offset(self) -> bool {
-        self.source == CursorSource::Unknown && self.position.read_start == 0
+    /// Whether it is a bare offset, and this log was never recovered.
+    pub(super) fn is_trusted_offset(self, state: &PublishedState) -> bool {
+        self.source == CursorSource::Unknown && state.image.last_recovery_time().is_none()
     }
 
     /// The end offset that a node must have reached to judge this cursor.
     pub(in crate::http) fn required_offset(self) -> Offset {
         match self.source {
             CursorSource::State(end_offset, _) => end_offset,
-            _ => self.position.offset.max(self.position.read_start),
+            _ => self.position.offset,
         }
     }
 
@@ -138,41 +106,23 @@ impl ClientCursor {
     pub(in crate::http) fn is_from_log(self, state: &PublishedState) -> bool {
         self.required_offset() <= state.image.end_offset()
             && match self.source {
-                CursorSource::Unknown => state.image.recent_recovery().is_none(),
-                CursorSource::Recovery(tag) => {
-                    state.image.last_recovery_time().map(recovery_tag) == Some(tag)
-                }
+                CursorSource::Unknown => self.position.offset == 0 || self.is_trusted_offset(state),
+                CursorSource::Foreign => false,
                 CursorSource::State(end_offset, epoch) => state.log.holds(end_offset, epoch),
             }
     }
-
-    /// Whether the records before this cursor are those of this log, which is enough for a client that reads records.
-    pub(in crate::http) fn follows_records_of(self, state: &PublishedState) -> bool {
-        let is_before_recovery = state.image.recent_recovery().is_some_and(|recovery| {
-            let epoch = state.log.epochs().iter().rfind(|start| start.offset <= recovery.offset);
-            epoch.is_some_and(|start| self.position.offset <= start.offset)
-        });
-        self.is_from_log(state) || (self.source == CursorSource::Unknown && is_before_recovery)
-    }
-}
-
-fn recovery_tag(time: Millis) -> i64 {
-    time.rem_euclid(TAG_COUNT)
 }
 
 /// Makes the cursors for positions up to the end of a state.
 #[derive(Clone)]
 pub(in crate::http) struct CursorWriter {
     epoch_starts: Vector<EpochStart>,
-    /// The tag of a recent recovery.
-    recovery_tag: Option<i64>,
     rights_tag: Option<i64>,
 }
 
 impl CursorWriter {
     pub(in crate::http) fn new(state: &PublishedState) -> Self {
-        let recovery_tag = state.image.recent_recovery().map(|stamp| recovery_tag(stamp.time));
-        Self { epoch_starts: state.log.epochs().clone(), recovery_tag, rights_tag: None }
+        Self { epoch_starts: state.log.epochs().clone(), rights_tag: None }
     }
 
     /// A writer for a reader whose rights have this tag.
@@ -180,17 +130,7 @@ impl CursorWriter {
         Self { rights_tag, ..self }
     }
 
-    /// The cursor for clients that send a number back.
-    pub(in crate::http) fn number(&self, position: DeltaPosition) -> i64 {
-        let DeltaPosition { offset, read_start } = position;
-        match self.recovery_tag {
-            Some(tag) => TAGGED_MIN + tag * TAG_UNIT + offset,
-            None if offset < read_start => -(((read_start / START_UNIT) << OFFSET_BITS) | offset),
-            None => offset,
-        }
-    }
-
-    /// The exact cursor of a response that was made from the state with this end offset.
+    /// The cursor of a response that was made from the state with this end offset.
     pub(in crate::http) fn text(&self, position: DeltaPosition, end_offset: Offset) -> String {
         let start = self.epoch_starts.iter().rfind(|start| start.offset < end_offset);
         self.text_in_epoch(position, end_offset, start.map_or(0, |start| start.epoch))
@@ -206,20 +146,9 @@ impl CursorWriter {
         let rights = self.rights_tag.map(|tag| format!("-{tag}")).unwrap_or_default();
         format!("{}-{}-{end_offset}-{epoch}{rights}", position.offset, position.read_start)
     }
-
-    /// Puts both cursors into the headers of a response with changes.
-    pub(in crate::http) fn set_headers(
-        &self,
-        response: &mut Response,
-        position: DeltaPosition,
-        end_offset: Offset,
-    ) {
-        response.headers_mut().insert(OFFSET, self.number(position).into());
-        set_cursor_header(response, &self.text(position, end_offset));
-    }
 }
 
-/// Puts an exact cursor into the headers of a response.
+/// Puts a cursor into the headers of a response.
 pub(in crate::http) fn set_cursor_header(response: &mut Response, cursor: &str) {
     let value = HeaderValue::from_str(cursor).expect("a cursor has only digits and hyphens");
     response.headers_mut().insert(CURSOR, value);

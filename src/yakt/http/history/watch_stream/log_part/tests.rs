@@ -79,7 +79,7 @@ fn filter_selects_the_entries_of_the_audit_trail_among_few_candidates() {
 #[test]
 fn long_text_is_shared_after_any_number_of_short_ones() {
     let part = DescribedPart::read(&log_of_fencings(), 0).unwrap();
-    let ids = EventIds { cursors: CursorWriter::new(&PublishedState::default()), is_exact: false };
+    let ids = EventIds(CursorWriter::new(&PublishedState::default()));
     let text = |query: &str| part.text(&filter(query), false, &ids);
     let ask_for_each_topic =
         || (0..TOPICS).for_each(|number| drop(text(&format!("topic=t{number}"))));

@@ -14,10 +14,10 @@ fn published_state(image: &Image, epochs: &[(Epoch, Offset)]) -> PublishedState 
     PublishedState { image: image.clone(), log, ..PublishedState::default() }
 }
 
-/// The number and the exact cursor of a response of this state that ends at this offset.
+/// The bare offset and the cursor of a response of this state that ends at this offset.
 fn cursors_at(state: &PublishedState, offset: Offset) -> [ClientCursor; 2] {
     let (writer, position) = (CursorWriter::new(state), DeltaPosition::at_offset(offset));
-    let texts = [writer.number(position).to_string(), writer.text(position, state.log.end())];
+    let texts = [offset.to_string(), writer.text(position, state.log.end())];
     let cursors = texts.map(|text| ClientCursor::parse(&text).expect("it was given"));
     assert_eq!(cursors.map(|cursor| cursor.position), [position; 2]);
     cursors
@@ -40,33 +40,32 @@ fn cursors_of_a_lost_log_are_recognized() {
     let lost_cursors = cursors_at(&lost_log, lost_log.log.end());
     assert_eq!(judge(lost_cursors, &lost_log), [true, true]);
     assert_eq!(judge(lost_cursors, &recovered), [false, false]);
-    assert!(lost_cursors.iter().all(|cursor| !cursor.follows_records_of(&recovered)));
     // A page that ends before the lost part was made from a state in it.
     assert_eq!(judge(cursors_at(&lost_log, fork), &recovered), [false, false]);
     let older_cursors = cursors_at(&before_loss, fork);
     assert_eq!(judge(older_cursors, &recovered), [false, true]);
-    assert!(older_cursors.iter().all(|cursor| cursor.follows_records_of(&recovered)));
     let new_cursors = cursors_at(&recovered, lost_log.log.end());
-    assert_eq!(judge(new_cursors, &recovered), [true, true]);
-    assert_eq!(judge(new_cursors, &lost_log), [false, false]);
+    assert_eq!(judge(new_cursors, &recovered), [false, true]);
+    assert!(!new_cursors[1].is_from_log(&lost_log));
+    assert!(ClientCursor::from_number(0).is_from_log(&recovered));
 
-    // After a day, numbers are offsets again.
+    // A program can return at any time.
     fixture.advance_clocks(24 * 3_600_000);
     let later = published_state(&fixture.with_topic("later", &[&[1]]).image, &epochs);
-    assert_eq!(CursorWriter::new(&later).number(DeltaPosition::at_offset(7)), 7);
-    assert_eq!(judge(new_cursors, &later), [true, true]);
-    assert!(!lost_cursors[1].is_from_log(&later));
+    assert_eq!(judge(new_cursors, &later), [false, true]);
+    assert_eq!(judge(lost_cursors, &later), [false, false]);
 }
 
 #[test]
-fn malformed_cursors_are_rejected_and_other_negative_numbers_mean_the_start() {
+fn malformed_cursors_are_rejected_and_numbers_that_are_no_offsets_fit_no_log() {
     for text in
         ["", "x", "1-2-3", "1-0-3-4-5-6", "9-0-3-4", "1-9-3-4", "1-0-3-9999999999", "1--3-4"]
     {
         assert_eq!(ClientCursor::parse(text), None, "{text}");
     }
-    for number in [-1, -4_711, -9_999_999_999, i64::MIN] {
-        assert_eq!(ClientCursor::from_number(number).position, DeltaPosition::default());
+    for number in [-1, -(1 << 32) - 1, i64::MIN, 1_000_100_000_000_001] {
+        let state = published_state(&TestCluster::new().with_brokers(1).image, &[(1, 0)]);
+        assert!(!ClientCursor::from_number(number).is_from_log(&state), "{number}");
     }
 }
 
@@ -83,15 +82,16 @@ fn limit_bounds_the_pages_that_are_older_than_all_tombstones() {
     let fixture = TestCluster::new().with_brokers(1).with_topic("stays", &vec![&[1][..]; 250]);
     let fixture = create_and_delete(fixture, 5);
     let writer = CursorWriter::new(&published_state(&fixture.image, &[(1, 0)]));
-    let page_after = |image: &Image, number| {
-        let cursor = DeltaCursor::Page(ClientCursor::from_number(number).position);
+    let page_after = |image: &Image, text: &str| {
+        let cursor = DeltaCursor::Page(ClientCursor::parse(text).unwrap().position);
         DeltaPage::new(image, ReaderRights::default(), cursor, ObjectKinds::PARTITION, 100)
             .expect("a page")
     };
-    let first_page = page_after(&fixture.image, 0);
-    let first_number = writer.number(first_page.end_position());
-    let second_page = page_after(&fixture.image, first_number);
-    let third_page = page_after(&fixture.image, writer.number(second_page.end_position()));
+    let cursor_of = |page: &DeltaPage| writer.text(page.end_position(), fixture.image.end_offset());
+    let first_page = page_after(&fixture.image, "0");
+    let first_cursor = cursor_of(&first_page);
+    let second_page = page_after(&fixture.image, &first_cursor);
+    let third_page = page_after(&fixture.image, &cursor_of(&second_page));
     let summary = |page: &DeltaPage| {
         let changes = page.changes(&fixture.image).flatten();
         let existing = changes.filter(|change| matches!(change.what, ChangedObject::Partition(_)));
@@ -101,10 +101,10 @@ fn limit_bounds_the_pages_that_are_older_than_all_tombstones() {
         [&first_page, &second_page, &third_page].map(summary),
         [(true, 100), (false, 100), (false, 50)]
     );
-    assert_eq!(writer.number(third_page.end_position()), third_page.end_stamp.offset);
+    assert_eq!(third_page.end_position(), DeltaPosition::at_offset(third_page.end_stamp.offset));
 
     // The deletions since the first page are not all known any more.
-    assert!(page_after(&create_and_delete(fixture, 5).image, first_number).start.is_full_state);
+    assert!(page_after(&create_and_delete(fixture, 5).image, &first_cursor).start.is_full_state);
 }
 
 /// Whether the response of `broker_mgmt` is full, and its keys of producer ids with `-` for a deletion.

@@ -25,11 +25,7 @@ fn expected_page(
         in_order(changes.filter(|change| !matches!(change.what, ChangedObject::Closed(..))));
     let total = changes.len();
     if total > limit {
-        let complete_since =
-            if since.is_full_state { stable_complete_since(image) } else { since.after_offset };
-        let has_number = complete_since < cursor::read_start_for(image.end_offset());
-        let last_offset =
-            changes[limit - 1].stamp.offset.max(if has_number { 0 } else { complete_since });
+        let last_offset = changes[limit - 1].stamp.offset;
         changes.retain(|change| change.stamp.offset <= last_offset);
         if changes.len() < total {
             let time = changes[changes.len() - 1].stamp.time;
