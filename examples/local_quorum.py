@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from http.client import HTTPException
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, TypeVar
+from typing import Any
 from urllib.request import ProxyHandler, build_opener
 
 from kafka_frames import HOST, KafkaError
@@ -21,8 +21,6 @@ TIMEOUT_SECONDS = 30
 RETRY_SECONDS = 0.02
 HTTP = build_opener(ProxyHandler({}))
 
-Result = TypeVar("Result")
-
 
 @dataclass
 class Controller:
@@ -32,7 +30,7 @@ class Controller:
     kafka_port: int
     url: str
     log: Path
-    process: "subprocess.Popen[bytes]"
+    process: subprocess.Popen[bytes]
 
     def get(self, path: str) -> Any:
         with HTTP.open(self.url + path, timeout=TIMEOUT_SECONDS) as response:
@@ -45,7 +43,7 @@ class Quorum:
 
     controllers: list[Controller]
 
-    def at_leader(self, request: Callable[[Controller], Result]) -> Result:
+    def at_leader[Result](self, request: Callable[[Controller], Result]) -> Result:
         """Sends a request to the active controller, and repeats it during an election."""
         deadline = time.monotonic() + TIMEOUT_SECONDS
         while True:

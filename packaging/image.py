@@ -5,7 +5,7 @@ import hashlib
 import io
 import json
 import tarfile
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from pathlib import Path
 
 import manual_pages
@@ -74,7 +74,7 @@ def make(path, program, libraries, notices, name, architecture, made_at, fast):
         return {"mediaType": kind, "digest": f"sha256:{blob(content)}", "size": len(content)}
 
     as_json = lambda value: json.dumps(value, indent=1).encode()
-    created = datetime.fromtimestamp(made_at, timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
+    created = datetime.fromtimestamp(made_at, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     config = as_json({
         "created": created,
         "architecture": architecture,

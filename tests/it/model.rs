@@ -10,8 +10,6 @@
 //! turn, and the checker must find the violation that the guard prevents. `scripts/suites/model` prints the state counts and
 //! those counterexamples; `--wide` widens the bounds.
 
-#![expect(clippy::print_stdout, reason = "scripts/suites/model shows what was explored")]
-
 mod stale_batches;
 mod one_log;
 mod visible_records;

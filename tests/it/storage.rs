@@ -104,7 +104,6 @@ fn exit_after_timeout() {
     std::process::exit(2);
 }
 
-#[expect(clippy::print_stdout, reason = "the test that started this process listens")]
 async fn propose_forever(node: &mut Node) {
     let (epoch, image) = node.wait_for_leadership().await;
     let mut decider = Decider::new(epoch, image);

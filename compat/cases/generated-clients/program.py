@@ -1,7 +1,6 @@
 """Writes the five records and a whole topic with the generated client, and keeps a mirror. The argument is the node's URL."""
 
 import sys
-from typing import TypeVar
 
 from yakt_client import Client, models
 from yakt_client.api.original import (
@@ -15,11 +14,10 @@ from yakt_client.api.original import (
 )
 from yakt_client.api.v1 import get_deltas, get_topic, post_topics
 
-T = TypeVar("T")
 PAGE_SIZE = 3
 
 
-def success(result: T | models.Error | None) -> T:
+def success[T](result: T | models.Error | None) -> T:
     assert result is not None and not isinstance(result, models.Error), result
     return result
 

@@ -414,7 +414,7 @@ impl ChangeDescriber<'_, '_> {
     ) {
         let group = self.add_config(resource, key, new_value);
         if let Some(old_value) = old_value {
-            let old_value = Some(old_value).filter(|_| !is_secret(resource.kind, key));
+            let old_value = (!is_secret(resource.kind, key)).then_some(old_value);
             group.old_values.insert(key.to_owned(), old_value.map(str::to_owned));
         }
     }

@@ -453,7 +453,7 @@ mod tests {
         // The connection is still open, but a further one evicts another connection and not this one again.
         permits.push(registry.admit(true).unwrap());
         assert_eq!(pending_commands(&permits)[2], EVICTED);
-        permits.truncate(0);
+        permits.clear();
         assert_eq!(registry.len(), 0);
         assert_eq!(registry.lock_table().counts_by_class, [0; 3]);
     }

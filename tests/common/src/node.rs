@@ -1,7 +1,5 @@
 //! One YAKt process for an integration test, with blocking Kafka and HTTP requests. Every failure panics.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on may panic")]
-
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;

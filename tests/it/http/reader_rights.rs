@@ -242,7 +242,7 @@ async fn compare_mirrors_with_lists(seed: u64, allows_everyone: bool, step_count
                     )
                     .await
                 }
-                5 | 6 => delete_acls(&node, principal, Some(name).filter(|_| kind == 5)).await,
+                5 | 6 => delete_acls(&node, principal, (kind == 5).then_some(name)).await,
                 _ => {
                     let resource = (if name == "kafka-cluster" { CLUSTER } else { TOPIC }, name);
                     let operation = [Describe, DescribeConfigs, Read, Alter][random.below(4)];

@@ -182,7 +182,7 @@ impl Model for VisibleRecordsModel {
     }
 
     fn actions(&self, model_state: &World, actions: &mut Vec<Action>) {
-        for node in 0..NODES {
+        for (node, node_state) in model_state.nodes.iter().enumerate() {
             for other_node in (0..NODES).filter(|other_node| *other_node != node) {
                 actions.extend([
                     Action::Elect { node, voter: other_node },
@@ -195,7 +195,7 @@ impl Model for VisibleRecordsModel {
                 Action::Write { leader: node },
                 Action::Fetch { target: node },
             ]);
-            let snapshots = 0..=model_state.nodes[node].applied_count;
+            let snapshots = 0..=node_state.applied_count;
             actions.extend(
                 snapshots
                     .map(|snapshot_entry_count| Action::Restart { node, snapshot_entry_count }),

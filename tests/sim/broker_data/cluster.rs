@@ -244,7 +244,7 @@ impl Cluster {
             let deadlines = [
                 wake_at.map(|deadline| (deadline.0 + 999) / 1000),
                 self.connections.next_probe_ms(),
-                Some(self.elected_at_ms).filter(|_| self.controller.is_none()),
+                self.controller.is_none().then_some(self.elected_at_ms),
                 self.brokers.iter().map(|broker| broker.next_action_ms()).min(),
                 Some((self.now_ms / ROUND_MS + 1) * ROUND_MS),
             ];

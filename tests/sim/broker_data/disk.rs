@@ -169,7 +169,7 @@ impl Disk {
             log.checkpoint_start_offset();
             log.checkpoint_high_watermark();
         }
-        self.clean_shutdown_epoch = Some(epoch).filter(|_| !self.has_failed_directory());
+        self.clean_shutdown_epoch = (!self.has_failed_directory()).then_some(epoch);
     }
 
     /// What happens to the directories before a process starts.

@@ -214,7 +214,7 @@ impl Operator<'_> {
     }
 
     async fn keep_writing(&self) {
-        for number in 0.. {
+        for number in 0..=u64::MAX {
             sleep_ms(WRITE_INTERVAL_MS).await;
             let is_large = self.plan.follows_advice() && number % 10 == 0;
             for leader in self.leaders() {

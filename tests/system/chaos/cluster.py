@@ -36,7 +36,7 @@ class ChaosNode(Node):
 
     http_seconds = 2
 
-    def __init__(self, cluster: "ChaosCluster", host: int, settings: dict[str, object]) -> None:
+    def __init__(self, cluster: ChaosCluster, host: int, settings: dict[str, object]) -> None:
         self.host, self.id, self.cluster_id = host, node_id(host), cluster.id
         self.kafka, self.data = cluster.controller_addresses[self.id], cluster.disk(self.id)
         self.unmounted = self.data + ".unmounted"

@@ -95,7 +95,7 @@ def inside(host: int) -> list[str]:
 
 
 class Controller(Node):
-    def __init__(self, cluster: "SoakCluster", id: int) -> None:
+    def __init__(self, cluster: SoakCluster, id: int) -> None:
         self.id = self.host = id
         self.data = cluster.disk(id)
         own = {
@@ -114,7 +114,7 @@ class Controller(Node):
 class Broker(Process):
     """It logs only warnings and errors, and so has no line for its start."""
 
-    def __init__(self, cluster: "SoakCluster", id: int) -> None:
+    def __init__(self, cluster: SoakCluster, id: int) -> None:
         self.id = self.host = id
         address = network.address(id)
         own = {

@@ -25,7 +25,7 @@ class Ranges:
     def __len__(self) -> int:
         return sum(self.bounds[1::2]) - sum(self.bounds[::2])
 
-    def __sub__(self, other: "Ranges") -> "Ranges":
+    def __sub__(self, other: Ranges) -> Ranges:
         result = Ranges()
         for bound in sorted({*self.bounds, *other.bounds}):
             if (bound in self and bound not in other) != (len(result.bounds) % 2 == 1):
@@ -42,7 +42,7 @@ class Ranges:
             start, end = max(0, at - 1), at + 1
             self.bounds[start:end] = sorted({*self.bounds[start:end]} ^ {number, number + 1})
 
-    def copy(self) -> "Ranges":
+    def copy(self) -> Ranges:
         return Ranges(*self.bounds)
 
 

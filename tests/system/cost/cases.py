@@ -49,7 +49,7 @@ ELEMENTS_PER_CHARACTER = 4
 @dataclass
 class Case:
     name: str
-    protocol: "Protocol"
+    protocol: Protocol
     # The request with so many elements or characters.
     template: Callable[[int], Any]
     sizes: list[Size]

@@ -30,7 +30,7 @@ class Field:
     tag: int | None
     default: Any
     entity: str
-    fields: tuple["Field", ...]
+    fields: tuple[Field, ...]
 
 
 @dataclass(frozen=True, eq=False)

@@ -3,14 +3,11 @@
 import sys
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 # A loaded machine of two cores takes half a minute to start a broker, and a minute or more to start three. A condition
 # that never holds costs this long; others are not slowed down by it.
 TIMEOUT_SECONDS = 300
 BEGUN = time.monotonic()
-
-Result = TypeVar("Result")
 
 
 def note(what: object) -> None:
@@ -24,7 +21,7 @@ def say(what: object) -> None:
     print(what, flush=True)
 
 
-def until(what: str, condition: Callable[[], Result | None], seconds: float = TIMEOUT_SECONDS, pause: float = 0.05) -> Result:
+def until[Result](what: str, condition: Callable[[], Result | None], seconds: float = TIMEOUT_SECONDS, pause: float = 0.05) -> Result:
     """Calls the condition until its result is true, and returns that result."""
     deadline = time.monotonic() + seconds
     while True:

@@ -9,11 +9,9 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 from manual import blocks
 
-Found = TypeVar("Found")
 
 HERE = Path(__file__).resolve().parent
 REPOSITORY = HERE.parents[2]
@@ -169,7 +167,7 @@ class Namespace:
                     assert line.rstrip("…") in output, f"{block.place}: {line} is missing in:\n{output}"
         self.note(heading)
 
-    def wait_until(self, what: str, find: Callable[[], Found | None], seconds: int = COMMAND_SECONDS_MAX, pause: int = 2) -> Found:
+    def wait_until[Found](self, what: str, find: Callable[[], Found | None], seconds: int = COMMAND_SECONDS_MAX, pause: int = 2) -> Found:
         """Returns the first result of `find` that is true."""
         deadline = time.monotonic() + seconds
         while not (found := find()):

@@ -5,15 +5,12 @@ import sys
 import traceback
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 import cluster
 from cluster import Namespace
 
-Subject = TypeVar("Subject", bound=Namespace)
 
-
-def run(
+def run[Subject: Namespace](
     scenarios: dict[str, Callable[[Subject], None]],
     create: Callable[[str], Subject],
     load_images: Callable[[], None],

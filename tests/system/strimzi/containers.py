@@ -60,14 +60,14 @@ class Image:
     libs: str
 
     @staticmethod
-    def of(kafka: str, libs: str, folder: str) -> "Image":
+    def of(kafka: str, libs: str, folder: str) -> Image:
         """From the contents of /opt/kafka."""
         shutil.copytree(kafka, os.path.join(folder, "kafka"), ignore=shutil.ignore_patterns("libs"))
         for mount_point in ("libs", "custom-config"):
             os.makedirs(os.path.join(folder, "kafka", mount_point), exist_ok=True)
         return Image(folder, libs)
 
-    def with_yakt(self, folder: str) -> "Image":
+    def with_yakt(self, folder: str) -> Image:
         """The steps of packaging/strimzi/Dockerfile."""
         shutil.copytree(self.opt, folder)
         kafka = os.path.join(folder, "kafka")

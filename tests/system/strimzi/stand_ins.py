@@ -71,7 +71,7 @@ class Secrets:
 class Pod:
     """Its volumes, and the definition that its next container starts with."""
 
-    def __init__(self, id: int, cluster: "PodCluster"):
+    def __init__(self, id: int, cluster: PodCluster):
         self.id, self.cluster, self.folder = id, cluster, os.path.join(RUN, pod_name(id))
         self.image = cluster.yakt
         self.variables = {"KAFKA_JMX_EXPORTER_ENABLED": "true"}

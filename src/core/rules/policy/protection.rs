@@ -285,7 +285,7 @@ impl<'a> ProtectionCheck<'a> {
     ) -> AppliedValue {
         let image = self.view.image;
         let is_controller = node == self.view.settings.node_id || self.view.quorum.is_voter(node);
-        let own_source = Some(node).filter(|_| !is_controller);
+        let own_source = (!is_controller).then_some(node);
         let known = |text: &str, source| AppliedValue::Known(PolicyValue::new(key, text), source);
         if let Some(text) = value_in(&ConfigResource::broker(node)) {
             return known(text, own_source);

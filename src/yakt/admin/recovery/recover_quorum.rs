@@ -258,7 +258,7 @@ impl DirectorySwap {
         let step = if has_old { "aside" } else { "in" };
         self.write_marker(step)?;
         self.move_files_from_step(step)?;
-        Ok(Some(archive).filter(|_| has_old))
+        Ok(has_old.then_some(archive))
     }
 
     /// The last step that was begun in this directory.

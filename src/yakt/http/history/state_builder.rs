@@ -76,7 +76,8 @@ impl StateBuilder {
             Some((epoch, leader)) if epoch == image.last_epoch() => leader,
             _ => leader_at_state(log, &image),
         };
-        Ok(Some(self.cache.insert(image, leader)).filter(|_| is_complete))
+        let past = self.cache.insert(image, leader);
+        Ok(is_complete.then_some(past))
     }
 
     /// The image of this state for a replay. The state stays in the cache if there is room for both.

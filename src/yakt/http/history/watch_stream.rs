@@ -432,7 +432,7 @@ mod tests {
         let (update_sender, updates) = watch_channel::channel(idle_update(7, 7));
         let mut watcher = test_watcher(updates, heartbeat_interval);
         let commits = async {
-            for end in 8.. {
+            for end in 8..Offset::MAX {
                 tokio::time::sleep(heartbeat_interval / 10).await;
                 update_sender.send_replace(idle_update(end, end));
             }

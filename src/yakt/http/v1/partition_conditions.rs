@@ -216,8 +216,3 @@ impl BrokerRacks {
             && other_replicas.iter().all(|broker| self.0.get(broker) == first_rack)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-}

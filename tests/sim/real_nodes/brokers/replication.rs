@@ -39,7 +39,7 @@ impl BrokerState {
 impl Broker {
     pub(super) async fn replicate(self) {
         let mut requests = spawn(async { Ok(()) });
-        for round in 1_u64.. {
+        for round in 1..=u64::MAX {
             sleep(ROUND_TIME).await;
             let state = &mut *self.state();
             let epoch = state.memory.epoch.filter(|_| state.has_read_registration(self.id()));

@@ -42,7 +42,7 @@ struct Replay {
 
 pub(super) async fn run(cluster: &Cluster) {
     let mut replay = Replay::default();
-    for round in 1_usize.. {
+    for round in 1..=usize::MAX {
         sleep(ROUND_TIME).await;
         for (host, view) in &cluster.observed().views {
             if let Some(defect) = view.quorum.defect_of_stored_log() {

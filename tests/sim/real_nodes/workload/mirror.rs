@@ -26,7 +26,7 @@ struct Mirror {
 
 pub(super) async fn run(cluster: &Cluster) {
     let mut mirror = Mirror::default();
-    for number in 0_usize.. {
+    for number in 0..=usize::MAX {
         sleep_up_to(PAUSE_MAX).await;
         let Some(node) = cluster.random_node() else { continue };
         let mut full = Mirror::default();

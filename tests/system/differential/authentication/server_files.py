@@ -252,7 +252,7 @@ class Maker:
             it.keys |= keys
         return it
 
-    def draw(self, rng: random.Random) -> "ServerFile":
+    def draw(self, rng: random.Random) -> ServerFile:
         node = rng.choice(("node", "node", "node without a name"))
         listeners = [Listener(SETUP, "SASL_PLAINTEXT", ["set-up"], self.logins(SETUP_MECHANISMS), SETUP_MECHANISMS)]
         protocols = ["SSL", rng.choice(("SSL", "PLAINTEXT")), rng.choice(("SASL_SSL", "SASL_PLAINTEXT"))]

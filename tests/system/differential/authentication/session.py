@@ -42,7 +42,7 @@ class Session(Connection):
     def __exit__(self, *_: object) -> None:
         self.socket.close()
 
-    def log_in(self, mechanism: str, messages: "Messages") -> None:
+    def log_in(self, mechanism: str, messages: Messages) -> None:
         """Exchanges these messages; the error says how far it came."""
         name = mechanism.encode()
         # Older than tagged fields.
