@@ -12,7 +12,6 @@ from pathlib import Path
 
 from manual import blocks
 
-
 HERE = Path(__file__).resolve().parent
 REPOSITORY = HERE.parents[2]
 CLUSTER = Path(os.environ["CLUSTER"])
