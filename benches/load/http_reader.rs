@@ -24,6 +24,8 @@ pub(crate) struct ResponseSummary {
     pub(crate) status: u16,
     /// The header `YAKt-Offset`.
     pub(crate) offset: Option<i64>,
+    /// The header `YAKt-Cursor`.
+    pub(crate) cursor: Option<String>,
     pub(crate) body_bytes: usize,
     body_prefix: Vec<u8>,
 }
@@ -92,6 +94,8 @@ async fn read_response(stream: &mut BufReader<TcpStream>) -> Result<(ResponseSum
             content_length = Some(value.parse()?);
         } else if name.eq_ignore_ascii_case("yakt-offset") {
             response.offset = Some(value.parse()?);
+        } else if name.eq_ignore_ascii_case("yakt-cursor") {
+            response.cursor = Some(value.to_owned());
         } else if name.eq_ignore_ascii_case("connection") {
             is_closed = value == "close";
         }

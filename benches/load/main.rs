@@ -31,6 +31,7 @@ mod catch_up;
 mod chart;
 mod idle_and_hostile_clients;
 mod figures;
+mod etcd;
 mod fake_brokers;
 mod floor;
 mod http_reader;

@@ -4,6 +4,7 @@ mod backup;
 mod broker_cost;
 mod broker_crash;
 mod change_streams;
+mod consistent_reads;
 mod failover;
 mod fencing;
 mod fleet;
@@ -72,6 +73,8 @@ pub(crate) enum Stage {
     Polls,
     /// One change reaches 10,000 waiting polls or streams
     ManyPolls,
+    /// Small reads over HTTP at a follower, beside etcd if it is installed
+    ConsistentReads,
     /// Metadata for one topic and for all, beside a warm stock broker
     MetadataSpeed,
     /// Writes and heartbeats at the leader of three, while 1,000 clients request all Metadata
@@ -158,7 +161,12 @@ impl Stage {
             }
             // These repeat their measurements themselves.
             (
-                Self::Load | Self::Three | Self::Scale | Self::MetadataSpeed | Self::MetadataStorm,
+                Self::Load
+                | Self::Three
+                | Self::Scale
+                | Self::ConsistentReads
+                | Self::MetadataSpeed
+                | Self::MetadataStorm,
                 _,
             ) => 1,
             (_, Subject::Yakt) => workload.minor_run_count,
@@ -232,6 +240,9 @@ async fn measure_stage(
         Stage::Propagate => propagate::measure_propagation(subject, env, workload, results).await,
         Stage::Scale => scale::measure_scaling(subject, env, workload, results).await,
         Stage::ManyPolls => many_polls::measure_many_polls(env, results).await,
+        Stage::ConsistentReads => {
+            consistent_reads::measure_consistent_reads(env, workload, results).await
+        }
         Stage::MetadataSpeed => {
             metadata_speed::measure_metadata_speed(subject, env, workload, results).await
         }

@@ -50,6 +50,9 @@ const TABLES: &[(&str, &str, &[&str])] = &[
     (BENCHMARKS, "reads", &[
         "deltas.large.all", "past.one", "past.several.rss", "metadata.8.create", "reads.write.max", "backup.share",
     ]),
+    (BENCHMARKS, "follower", &[
+        "follower.confirmed.64", "follower.unconfirmed.64", "follower.etcd.64", "follower.confirmed.1", "follower.etcd.1",
+    ]),
     (BENCHMARKS, "polls", &[
         "many.deltas.all", "many.deltas.write", "many.deltas.http_write", "many.deltas.kb",
         "many.watch.all", "many.watch.write", "many.watch.http_write", "many.watch.kb",

@@ -21,20 +21,20 @@ pub(super) async fn measure_deltas(
     results: &mut Results,
 ) -> Result<()> {
     let size = if node.is_large { "large" } else { "small" };
-    let end_offset = u64::try_from(node.end_offset().await?)?;
+    let end_offset = node.end_offset().await?;
     let mut reader = HttpReader::connect(&node.http_address).await?;
     let deadline = Instant::now() + RUNS_TIMEOUT;
     for _ in (0..workload.run_count).take_while(|_| Instant::now() < deadline) {
         let start = Instant::now();
         let mut pages = Samples::default();
-        let mut offset = 0;
+        let (mut offset, mut cursor) = (0, "0".to_owned());
         while offset < end_offset {
-            let path = format!("/v1/deltas?after={offset}&limit={PAGE_CHANGES}");
+            let path = format!("/v1/deltas?after={cursor}&limit={PAGE_CHANGES}");
             let sent_at = Instant::now();
             let response = reader.send("GET", &path, "").await?.require_ok()?;
             pages.push(sent_at.elapsed());
-            let next_offset =
-                response.number_after_text("\"next\":").context("a page has no next")?;
+            let next_offset = response.offset.context("a page has no offset")?;
+            cursor = response.cursor.context("a page has no cursor")?;
             ensure!(next_offset > offset, "the page after {offset} ends at {next_offset}");
             offset = next_offset;
         }
