@@ -279,9 +279,9 @@ LINES_MAX = 24
 SECONDS_OF_STREAM = 1
 
 PAGES = (
-    "A list that has more rows than its `limit` returns `next`, which the next request passes as `from`. In most lists that is a row "
-    "number, and so is `skip`. A change between two requests moves the rows, so a page can skip or repeat some. To get each row once, pass "
-    "the header `YAKt-Offset` of the first page as `at` with all further pages. `sizes=true` does not work with `at`."
+    "A list that has more rows than its `limit` returns `next`, which the next request passes unchanged as `from`, to any controller. A row "
+    "that does not change meanwhile is on exactly one page. To get all pages of one state, pass the header `YAKt-Offset` of the first page as "
+    "`at` with all further pages. Only then does `skip` work, and `sizes=true` does not."
 )
 ORIGINAL_ERRORS = [
     "| call | status | reason |",
@@ -337,6 +337,15 @@ def body_fields(operation: Json) -> list[Json]:
     return [] if "fields" in fields else [it | {"name": name, "in": "body"} for name, it in fields.items()]
 
 
+def format_leaderless_routes(document: dict[str, Any]) -> str:
+    """The reads whose parameter `consistent` turns the confirmation on, and not off."""
+
+    def is_leaderless(operation: dict[str, Any]) -> bool:
+        return any(it["name"] == "consistent" and it["description"].startswith("true") for it in operation["parameters"])
+
+    return ", ".join(f"`{path}`" for path, operations in document["paths"].items() if "get" in operations and is_leaderless(operations["get"]))
+
+
 def meaning(parameter: Json) -> str:
     """The description of a parameter, with its values if it has a fixed set."""
     description: str = parameter.get("description", "")
@@ -357,7 +366,10 @@ def http(node: SampleNode) -> str:
         ),
         (
             "- Every response has the headers `YAKt-Offset`, the end offset of the state that it shows, and `YAKt-Time`.\n"
-            "- Every route takes `consistent=true`: the node answers after it has caught up with the leader.\n"
+            "- A read shows each change that was acknowledged before it began. A controller that cannot confirm that answers 503, with `Retry-After`. "
+            "With `consistent=false` it shows its own state, with a warning.\n"
+            f"- These routes describe one controller, so they need no leader unless they have `consistent=true`: {format_leaderless_routes(document)}.\n"
+            "- In `/v1`, an unknown parameter or value gets 400. The other routes name it in the header `YAKt-Warning`. The parameter `_` is ignored.\n"
             '- An error is `{"error": "…"}`. 503: nothing was written. 504: the change may have been written; `outcome` says if it was.'
         ),
     ]
