@@ -543,6 +543,7 @@ async fn request_middleware(
     next_handler: Next,
 ) -> Response {
     let context = &shared.context;
+    request.extensions_mut().extend(shared.extensions.clone());
     let mut admission = site_check::reject_cross_site_request(&request);
     if admission.is_ok() {
         let rule = shared.read_rule(&request);
@@ -551,7 +552,6 @@ async fn request_middleware(
     // If a response names no state, the state before the handler counts, so that a client that continues from
     // there misses nothing.
     let stamp = response::end_stamp(&context.current_state().image);
-    request.extensions_mut().extend(shared.extensions.clone());
     let response = match admission {
         Ok(()) => next_handler.run(request).await,
         Err(error) => error.into_response(),

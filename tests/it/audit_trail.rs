@@ -117,7 +117,7 @@ fn cli_output_and_server_log_show_previous_values() {
             "{cluster_changes}"
         );
         assert!(
-            stderr_text(&tail(&["--action", "topic.deleted"])).contains("Unknown action"),
+            stderr_text(&tail(&["--action", "topic.deleted"])).contains("There is no action"),
             "{address}"
         );
         let unix_time = tail(&["--since", "1700000000", "--action", "topic.create"]);

@@ -2,6 +2,7 @@
 
 pub(crate) mod broker_configs;
 mod client;
+mod consistent_reads;
 mod create_topic;
 mod deltas;
 mod first_use;
@@ -11,6 +12,7 @@ mod limits;
 mod lists;
 mod metrics;
 mod mirrors;
+mod mistakes;
 mod moves;
 mod node;
 mod openapi;

@@ -138,7 +138,9 @@ impl Setup {
 
     async fn wait_for_stale_reason(&self, reason: &str) {
         let has_reason = async || {
-            self.get("/v1/cluster").await["observer"]["stale_reason"].to_string().contains(reason)
+            self.get("/v1/cluster?consistent=false").await["observer"]["stale_reason"]
+                .to_string()
+                .contains(reason)
         };
         wait_until(reason, has_reason).await;
     }
@@ -307,7 +309,7 @@ async fn observer_shows_only_committed_records_and_sends_only_reads() {
         (1, &json!("stale_observer"))
     );
     assert!(problems[0]["summary"].as_str().unwrap().contains(" s old: "), "{problems}");
-    for path in ["/readyz", "/v1/brokers/1/can-stop", "/v1/topics?consistent=true"] {
+    for path in ["/readyz", "/v1/brokers/1/can-stop", "/v1/topics"] {
         assert_eq!(
             send_request(&setup.http, "GET", path, &[], "").await.unwrap().status,
             503,
@@ -442,7 +444,7 @@ async fn unknown_record_version_and_lost_records_stop_the_following() {
     let message = format!("following has stopped at offset {end}");
     setup.wait_for_stale_reason(&message).await;
     let fetch_count = setup.quorum.state().fetch_count;
-    assert_eq!(setup.topics("").await, ["orders", "readable"]);
+    assert_eq!(setup.topics("consistent=false").await, ["orders", "readable"]);
     assert_eq!(setup.get("/v1/health").await["status"], "critical");
     assert_eq!(setup.quorum.state().fetch_count, fetch_count);
     drop(observer);

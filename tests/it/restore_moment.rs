@@ -250,7 +250,7 @@ fn yes_alone_takes_only_harmless_steps() {
 
     let diff = run_yakt(root.path(), &["diff", node.kafka_address(), "--since", &moment]);
     let hint = format!("yakt restore {} --at {moment}", node.kafka_address());
-    assert!(String::from_utf8(diff.stderr).unwrap().contains(&hint));
+    assert!(String::from_utf8_lossy(&diff.stderr).contains(&hint), "{hint}: {diff:?}");
     let acls_only = successful_stdout(restore(&["--at", &moment, "--acls", "--yes"]));
     assert!(
         acls_only.ends_with(

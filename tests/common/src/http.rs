@@ -16,7 +16,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(60);
 pub struct HttpResponse {
     /// The status code.
     pub status: u16,
-    head: String,
+    pub head: String,
     /// The body, with its chunks joined.
     pub body: String,
 }

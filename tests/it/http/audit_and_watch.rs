@@ -119,35 +119,24 @@ async fn old_values_are_reported_on_request() {
 }
 
 #[tokio::test]
-async fn unknown_parameters_produce_warnings() {
-    let (node, client) = Node::start_with_client().await;
+async fn unknown_values_are_refused_and_doubtful_ones_produce_warnings() {
+    let (_node, client) = Node::start_with_client().await;
     create_topic(&client, "a").await;
-    for (path, warning) in [
-        ("/v1/audit?user=x", r#"Unknown parameter "user" is ignored. Known: from, to,"#),
-        (
-            "/v1/audit?action=config,topic.deleted",
-            r#""topic.deleted" matches nothing. Known: topic.create, topic.delete,"#,
-        ),
+    for (path, error) in [
+        ("/v1/audit?user=x", "Known: from, to,"),
+        ("/v1/audit?action=config,topic.deleted", "Known: topic.create, topic.delete,"),
         ("/v1/audit?action=topics", "Known: acl, broker, config,"),
-        ("/v1/audit?api=DeleteTopic", r#"Unknown api "DeleteTopic""#),
+        ("/v1/audit?api=DeleteTopic", "There is no api"),
         ("/v1/timeline?principal=alice", "Write User:alice."),
-        ("/v1/audit?by=robots", "Known: people, cluster."),
-        ("/v1/audit?from=1700000000", "is read as the Unix time 2023-11-14T22:13:20Z"),
-        ("/v1/topics?config=retention", r#"Unknown topic configuration "retention""#),
-        ("/v1/deltas?kind=topic", r#"Unknown parameter "kind""#),
     ] {
         let response = client.get(path).await;
-        let header = response.header("YAKt-Warning").unwrap_or_default();
-        assert!(response.status == 200 && header.contains(warning), "{path}: {response:?}");
-        assert_eq!(response.json()["query_warnings"], json!([header]), "{path}");
+        assert!(response.status == 400 && response.body.contains(error), "{path}: {response:?}");
     }
-    assert_eq!(
-        change_texts(&client.get("/v1/audit?topic=a&since=-1m").await.json()),
-        ["created a"]
-    );
-    // The plan of an election refuses what the election would refuse.
-    assert_eq!(client.get("/v1/elect?topc=a").await.status, 400);
-    for path in client.read_routes().filter(|path| path != "/v1/watch" && path != "/v1/elect") {
+    let response = client.get("/v1/audit?from=1700000000").await;
+    let header = response.header("YAKt-Warning").unwrap_or_default();
+    assert!(header.contains("is read as the Unix time 2023-11-14T22:13:20Z"), "{response:?}");
+    assert_eq!(response.json()["query_warnings"], json!([header]));
+    for path in client.read_routes().filter(|path| !path.starts_with("/v1/")) {
         let (plain_response, warned_response) =
             (client.get(&path).await, client.get(&format!("{path}?%C3%BC%0A=1")).await);
         assert_eq!(
@@ -155,25 +144,21 @@ async fn unknown_parameters_produce_warnings() {
             (warned_response.status, None),
             "{path}"
         );
-        // A refused request has ignored nothing.
-        let has_warning =
-            warned_response.header("YAKt-Warning").is_some_and(|value| value.contains(r"\u{fc}\n"));
-        assert_eq!(has_warning, warned_response.status != 400, "{warned_response:?}");
         assert!(
-            path.starts_with("/v1/") || !warned_response.body.contains("Unknown parameter \\\""),
-            "{path}"
+            warned_response.header("YAKt-Warning").unwrap().contains(r"\u{fc}\n"),
+            "{warned_response:?}"
         );
     }
     let valid_path = "/v1/audit?action=topic,acl.add&api=Delete*&principal=*x*&by=people&consistent=true&format=json";
     assert_eq!(client.get(valid_path).await.header("YAKt-Warning"), None);
     let params: String = (0..100).map(|index| format!("p{index}=1&")).collect();
-    let warnings = client.get(&format!("/v1/audit?{params}")).await.json()["query_warnings"].take();
-    assert_eq!(
-        (&warnings[5], &warnings[6]),
-        (&json!("Further warnings are left out."), &Value::Null)
+    let head = client.get(&format!("/get_active_brokers?{params}")).await.head;
+    assert!(
+        head.contains("p4")
+            && !head.contains("p5")
+            && head.contains("Further warnings are left out."),
+        "{head}"
     );
-    let mut events = Events::connect(&node, "?user=x", "").await;
-    assert_eq!(events.next_event().await.expect("an event").0, "hello");
 }
 
 #[tokio::test]
@@ -371,7 +356,7 @@ impl Events {
         Self(BufReader::new(stream).lines())
     }
 
-    /// The next event: name, id and data.
+    /// The next event: name, the offset in its id, and data.
     async fn next_event(&mut self) -> Option<(String, i64, Value)> {
         let (mut name, mut id) = (String::new(), 0);
         loop {
@@ -379,7 +364,9 @@ impl Events {
                 timeout(TIMEOUT, self.0.next_line()).await.expect("nothing comes").ok()??;
             match line.split_once(": ") {
                 Some(("event", value)) => name = value.to_owned(),
-                Some(("id", value)) => id = value.parse().expect("an offset"),
+                Some(("id", value)) => {
+                    id = value.split('-').next().unwrap().parse().expect("a cursor")
+                }
                 Some(("data", value)) => {
                     return Some((name, id, serde_json::from_str(value).expect("JSON")));
                 }

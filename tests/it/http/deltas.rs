@@ -94,8 +94,8 @@ async fn changes_are_ordered_by_offset() {
     let (_node, client) = Node::start_with_client().await;
     let start = client.get("/v1/deltas").await;
     assert_eq!((start.status, &start.json()["full"]), (200, &json!(true)));
-    let next_offset = start.json()["next"].as_i64().expect("an offset");
-    assert_eq!((next_offset, start.metadata_offset()), (next_offset, next_offset));
+    let next_offset = start.metadata_offset();
+    assert_eq!(start.json()["next"], start.json()["cursor"]);
 
     create_topic(&client, "a").await;
     let create_response = create_topic(&client, "b").await;
@@ -108,14 +108,16 @@ async fn changes_are_ordered_by_offset() {
     assert_eq!(delta["changes"][1]["offset"].as_i64(), Some(offset_after_b));
     let remaining_deltas = client.get(&format!("/v1/deltas?after={offset_after_b}")).await.json();
     assert_eq!(change_summaries(&remaining_deltas), ["set broker 1"]);
-    let path = format!("/v1/deltas?after={}", delta["next"]);
+    let path = format!("/v1/deltas?after={}", delta["next"].as_str().unwrap());
     assert!(change_summaries(&client.get(&path).await.json()).is_empty());
 
     // In pages, and of one kind.
     let first_page = client.get(&format!("/v1/deltas?after={next_offset}&limit=1")).await.json();
     assert_eq!(change_summaries(&first_page), ["set topic a"]);
-    let second_page =
-        client.get(&format!("/v1/deltas?after={}&limit=1", first_page["next"])).await.json();
+    let second_page = client
+        .get(&format!("/v1/deltas?after={}&limit=1", first_page["next"].as_str().unwrap()))
+        .await
+        .json();
     assert_eq!(change_summaries(&second_page), ["set topic b"]);
     let cursor = second_page["cursor"].as_str().expect("text");
     let last_page = client.get(&format!("/v1/deltas?after={cursor}&limit=1")).await.json();
@@ -196,7 +198,7 @@ async fn large_response_is_complete() {
 #[tokio::test]
 async fn long_poll_waits_for_matching_change() {
     let (node, client) = Node::start_with_client().await;
-    let next_offset = client.get("/v1/deltas").await.json()["next"].clone();
+    let next_offset = client.get("/v1/deltas").await.json()["next"].as_str().unwrap().to_owned();
     let path = format!("/v1/deltas?after={next_offset}&kinds=topic&wait=20");
     let poll = client.get(&path);
     let write = async {
@@ -210,8 +212,9 @@ async fn long_poll_waits_for_matching_change() {
     assert_eq!(change_summaries(&response.json()), ["set topic late"]);
 
     let start = node.context.clock.ticks();
-    let response =
-        client.get(&format!("/v1/deltas?after={}&wait=1", response.json()["next"])).await;
+    let response = client
+        .get(&format!("/v1/deltas?after={}&wait=1", response.json()["next"].as_str().unwrap()))
+        .await;
     assert!(
         change_summaries(&response.json()).is_empty()
             && node.context.clock.ticks().ms_since(start) >= 1000
@@ -226,7 +229,7 @@ async fn deletions_are_reported() {
     let body = json!({"name": "PartitionRecord", "fields":
         {"partitionId": 0, "topicUUID": topic, "replicas": [1]}});
     assert_eq!(client.post("/create_partition", &body.to_string()).await.status, 200);
-    let offset_before = client.get("/v1/deltas").await.json()["next"].clone();
+    let offset_before = client.get("/v1/deltas").await.json()["next"].as_str().unwrap().to_owned();
 
     node.submit_write(requests::delete_topic_request("Likes"), 6).await;
     client.delete("/unregister_broker", &json!({"brokerId": id}).to_string()).await;

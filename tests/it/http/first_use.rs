@@ -146,7 +146,7 @@ async fn responses_end_their_line_and_name_alternatives() {
         ("POST", "/v1/topics/t/protection", "Use PUT or DELETE."),
         ("POST", "/", "Use GET."),
         ("GET", "/v1/cluster", "\"kraft_version\":"),
-        ("GET", "/v1/deltas?unknown", "query_warnings"),
+        ("GET", "/v1/deltas?consistent=false", "query_warnings"),
     ] {
         let body = send_raw_request(node.address(), method, path, &[], "").await.body;
         assert!(body.contains(expected) && body.ends_with("}\n"), "{path}: {body}");

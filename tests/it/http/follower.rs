@@ -66,6 +66,10 @@ impl RemoteLeader for HealthReportingLeader {
     }
 }
 
+fn unconfirmed(path: &str) -> String {
+    format!("{path}{}consistent=false", if path.contains('?') { '&' } else { '?' })
+}
+
 #[tokio::test]
 async fn leader_evaluates_cluster_health() {
     let problem = json!({"name": "a_new_one", "severity": "warning", "count": 2, "summary": "s",
@@ -124,7 +128,7 @@ async fn forwarded_write_waits_for_local_apply() {
     assert_eq!(read_response.status, 200, "a POST that said yes is not followed by a 404");
     let duplicate = client.create_topic("Likes").await;
     assert_eq!(duplicate.status, 400, "the leader's refusal comes through: {duplicate:?}");
-    assert_eq!(client.get("/v1/topics/Likes?consistent=true").await.status, 200);
+    assert_eq!(client.get("/v1/topics/Likes").await.status, 200);
     assert_eq!(client.get("/get_node_info").await.json()["role"], "follower");
 }
 
@@ -147,7 +151,7 @@ async fn write_not_applied_on_follower_returns_504_with_outcome_written() {
         "{response:?}"
     );
     assert_eq!(response.metadata_offset(), end);
-    let read_response = client.get("/v1/cluster?consistent=true").await;
+    let read_response = client.get("/v1/cluster").await;
     assert_eq!(read_response.status, 503, "nothing was to be written: {read_response:?}");
 }
 
@@ -157,8 +161,11 @@ async fn offset_ahead_of_follower_returns_503() {
     let (follower, _published) = follower_context(Arc::new(NoLeader));
     let node = start_server(follower).await;
     let client = Client::connect(node.addresses()[0]).await;
-    assert_eq!(client.get("/v1/deltas?after=1000").await.status, 503);
-    assert_eq!(client.post("/client_mgmt", r#"{"offset": 1000}"#).await.status, 503);
+    assert_eq!(client.get("/v1/deltas?after=1000&consistent=false").await.status, 503);
+    assert_eq!(
+        client.post("/client_mgmt?consistent=false", r#"{"offset": 1000}"#).await.status,
+        503
+    );
 }
 
 #[tokio::test]
@@ -179,7 +186,7 @@ async fn node_without_a_log_does_not_show_an_empty_cluster() {
         "/v1/quotas",
         "/get_active_brokers",
     ] {
-        let response = client.get(path).await;
+        let response = client.get(&unconfirmed(path)).await;
         assert!(
             response.status == 503 && response.body.contains("no log yet"),
             "{path}: {response:?}"
@@ -190,11 +197,18 @@ async fn node_without_a_log_does_not_show_an_empty_cluster() {
         ("/broker_mgmt", r#"{"offset": 0}"#),
         ("/get_topic_by_name", r#"{"topic_name": "a"}"#),
     ] {
-        assert_eq!(client.post(path, body).await.status, 503, "{path}");
+        assert_eq!(client.post(&unconfirmed(path), body).await.status, 503, "{path}");
     }
     assert_eq!(client.get("/v1/quorum").await.status, 200);
     // The stream has no position to begin at, and ends.
-    let watch = send_raw_request(node.addresses()[0], "GET", "/v1/watch", &[], "").await;
+    let watch = send_raw_request(
+        node.addresses()[0],
+        "GET",
+        "/v1/watch",
+        &[("Accept", "text/event-stream")],
+        "",
+    )
+    .await;
     assert!(watch.body.contains("event: warning") && !watch.body.contains("\nid: "), "{watch:?}");
 }
 
@@ -216,20 +230,23 @@ async fn node_without_a_leader_warns_and_never_takes_a_watch_back() {
     let client = Client::connect(node.addresses()[0]).await;
 
     for response in [
-        client.get(&format!("/v1/deltas?after={own_end}")).await,
-        client.post("/client_mgmt", &json!({"offset": own_end}).to_string()).await,
-        client.post("/client_mgmt", r#"{"timestamp": 0}"#).await,
-        client.get("/v1/audit").await,
-        client.get(&format!("/v1/audit?to={leaders_end}")).await,
+        client.get(&format!("/v1/deltas?after={own_end}&consistent=false")).await,
+        client.post("/client_mgmt?consistent=false", &json!({"offset": own_end}).to_string()).await,
+        client.post("/client_mgmt?consistent=false", r#"{"timestamp": 0}"#).await,
+        client.get("/v1/audit?consistent=false").await,
+        client.get(&format!("/v1/audit?to={leaders_end}&consistent=false")).await,
     ] {
-        let warning = response.header("YAKt-Warning").unwrap_or_default();
-        assert!(response.status == 200 && warning.contains("may lack changes"), "{response:?}");
+        assert!(
+            response.status == 200 && response.head.contains("may lack changes"),
+            "{response:?}"
+        );
     }
-    let own_part = client.get(&format!("/v1/audit?to={own_end}")).await;
-    assert_eq!(own_part.header("YAKt-Warning"), None);
+    let own_part = client.get(&format!("/v1/audit?to={own_end}&consistent=false")).await;
+    assert!(!own_part.head.contains("may lack changes"), "{own_part:?}");
 
     // The watch waits for the changes that its client has, and sends only those after them.
-    let (address, path) = (node.addresses()[0], format!("/v1/watch?after={leaders_end}"));
+    let (address, path) =
+        (node.addresses()[0], format!("/v1/watch?after={leaders_end}&consistent=false"));
     let mut stream = TcpStream::connect(address).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -246,7 +263,8 @@ async fn node_without_a_leader_warns_and_never_takes_a_watch_back() {
 
     // A client that sends its own clock would never get the changes that this node lacks.
     let now = leader.context.clock.now();
-    let by_time = client.post("/client_mgmt", &json!({"timestamp": now}).to_string()).await;
+    let by_time =
+        client.post("/client_mgmt?consistent=false", &json!({"timestamp": now}).to_string()).await;
     assert_eq!(by_time.status, 503, "{by_time:?}");
 }
 
@@ -265,7 +283,7 @@ async fn unreachable_and_unknown_leader_differ_in_status() {
             (status, &outcome),
             "{response:?}"
         );
-        for read_path in ["/readyz", "/v1/cluster?consistent=true"] {
+        for read_path in ["/readyz", "/v1/cluster"] {
             let response = client.get(read_path).await;
             let actual = (response.status, response.header("Retry-After"));
             assert_eq!(actual, (503, Some("1")), "nothing was to be written: {response:?}");
@@ -284,7 +302,7 @@ async fn follower_waits_for_requested_offset() {
     let (offset, epoch) = (leader_image.end_offset(), leader_image.last_epoch());
     let (time, records) = (leader_image.last_time(), [NoOpRecord {}.into()]);
     leader_image.apply_records(offset, epoch, time, &records, &[]).unwrap();
-    let path = format!("/v1/deltas?after={}", leader_image.end_offset());
+    let path = format!("/v1/deltas?consistent=false&after={}", leader_image.end_offset());
     let catch_up = async {
         // This node receives the write a little later.
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;

@@ -84,12 +84,12 @@ async fn partitions_are_found_by_condition_and_broker() {
     let counts = json!({"under_replicated": 1, "at_min_isr": 1, "not_preferred": 1});
     assert_eq!((&page_with_counts["total"], &page_with_counts["counts"]), (&json!(0), &counts));
 
-    let (mut partitions, mut from) = (Vec::new(), 0);
+    let (mut partitions, mut from) = (Vec::new(), String::new());
     while let Some(next_cursor) = {
         let page = client.get(&format!("/v1/partitions?limit=1&from={from}")).await.json();
         partitions.extend(listed_names(&page, "partitions"));
         assert_eq!(page["total"], 4);
-        page["next"].as_u64()
+        page["next"].as_str().map(str::to_owned)
     } {
         from = next_cursor;
     }
@@ -145,7 +145,7 @@ async fn topics_are_sorted_and_found_by_their_settings() {
         ("sort=retention", "orders events single"),
         ("sort=name&order=desc", "single orders events"),
         ("sort=state&order=desc", "orders events single"),
-        ("sort=name&skip=1&limit=1", "orders"),
+        ("sort=name&from=f&limit=1", "orders"),
         ("config=retention.ms", "orders"),
         ("config=*", "orders"),
         ("config=cleanup.policy", ""),

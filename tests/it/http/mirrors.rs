@@ -144,25 +144,35 @@ async fn mirrors_and_http_brokers_are_right_after_a_start_from_a_backup() {
         assert_eq!(first_watch_event(&node, &format!("after={id}")).await.0, "reset", "{id}");
     }
 
-    // The cursors of the new log lead to differences again.
-    let new_ids = [mirrors[0].cursor.clone(), mirrors[1].cursor.clone()];
+    // The cursors of the new log lead to differences again, but an offset can still be one of the lost log.
+    let [offset, cursor] = [mirrors[0].cursor.clone(), mirrors[1].cursor.clone()];
     node.send_request(&requests::delete_topic_request("new"), 6);
     for mirror in &mut mirrors {
         let is_full = mirror.poll(&node).await;
-        assert!(!is_full || mirror.cursor_names.0 == "timestamp", "{:?}", mirror.cursor_names);
+        let (_, header) = mirror.cursor_names;
+        assert!(
+            is_full == (header == "YAKt-Offset") || header == "YAKt-Time",
+            "{:?}",
+            mirror.cursor_names
+        );
         assert!(mirror.topics.iter().eq(["returns"]), "{:?}", mirror.topics);
     }
-    let mut deletion_ids = Vec::new();
-    for id in new_ids {
-        let (name, id) = first_watch_event(&node, &format!("after={id}")).await;
-        assert_eq!(name, "change");
-        deletion_ids.push(id);
+    // The last two are of the kinds that 0.7.0 handed out after a recovery, and between the pages of a full state.
+    for number in [offset.as_str(), "1000100000000020", "-4294967316"] {
+        assert_eq!(
+            first_watch_event(&node, &format!("after={number}")).await.0,
+            "reset",
+            "{number}"
+        );
+        let response =
+            send(&node, "GET", &format!("/v1/deltas?after={number}"), &Value::Null).await;
+        assert_eq!(response.json()["full"], true, "{number}");
     }
+    let (name, id) = first_watch_event(&node, &format!("after={cursor}")).await;
+    assert_eq!(name, "change");
     create_topic(&node, "new", 1);
-    for id in deletion_ids {
-        let (name, next_id) = first_watch_event(&node, &format!("after={id}")).await;
-        assert!(name == "change" && next_id != id && next_id.contains('-') == id.contains('-'));
-    }
+    let (name, next_id) = first_watch_event(&node, &format!("after={id}")).await;
+    assert!(name == "change" && next_id != id);
 
     assert_eq!(node.get_json("/v1/brokers")["brokers"][0]["sessionless"], true);
     let fields = json!({"brokerId": broker, "brokerStatus": "FENCED"});

@@ -72,7 +72,8 @@ async fn each_change_and_record_fits_one_variant() {
     node.submit_write(AlterUserScramCredentialsRequest::default().with_deletions(vec![user]), 0)
         .await;
     client.delete("/unregister_broker?brokerId=1", "").await;
-    let deletions = client.get(&format!("/v1/deltas?after={}", state["next"])).await.json();
+    let deletions =
+        client.get(&format!("/v1/deltas?after={}", state["next"].as_str().unwrap())).await.json();
     let (mut names, acl_id) = (BTreeSet::new(), acls["acls"][0]["id"].as_str().unwrap());
     for change in [state, deletions].iter().flat_map(|page| page["changes"].as_array().unwrap()) {
         let [name] = variant_names(&document, "DeltaJson", change)[..] else { panic!("{change}") };

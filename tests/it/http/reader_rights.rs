@@ -359,8 +359,11 @@ async fn stream_and_cursor_outlast_only_the_acls_of_other_users() {
         let node = start_node(&["ann", "bob"], lines).await;
         allow_operation(&node, "other", Create, None).await;
         allow_operation(&node, "ann", Describe, Some("a")).await;
-        let page = get(&node, "ann", "/v1/deltas").await;
-        let cursors = [page["cursor"].as_str().unwrap().to_owned(), page["next"].to_string()];
+        let page = send(&node, "ann", "/v1/deltas", "").await;
+        let cursors = [
+            page.json()["cursor"].as_str().unwrap().to_owned(),
+            page.metadata_offset().to_string(),
+        ];
         let is_outdated = async |user, cursor: &str| {
             let is_full =
                 get(&node, user, &format!("/v1/deltas?after={cursor}")).await["full"] == true;
@@ -389,7 +392,7 @@ async fn revoked_user_gets_nothing_from_an_open_stream_or_a_waiting_poll() {
         let node = start_node(&[], "").await;
         set_password(&node, "ann", "ann").await;
         allow_operation(&node, "ann", Alter, None).await;
-        let cursor = get(&node, "ann", "/v1/deltas").await["next"].clone();
+        let cursor = get(&node, "ann", "/v1/deltas").await["next"].as_str().unwrap().to_owned();
         let mut stream = Connection::watch(&node, "ann", "").await;
         let mut poll = Connection::open(
             &node,

@@ -96,11 +96,12 @@ async fn long_lists_are_paginated() {
         let ids = page["brokers"].as_array().expect("brokers").iter();
         (
             ids.map(|broker| broker["id"].as_i64().expect("an id")).collect::<Vec<_>>(),
-            page["next"].as_i64(),
+            page["next"].as_str().map(str::to_owned),
         )
     };
-    assert_eq!(brokers("q=NORTH&limit=1").await, (vec![1], Some(1)));
-    assert_eq!(brokers("q=NORTH&limit=1&from=1").await, (vec![3], None));
+    let (first_ids, next) = brokers("q=NORTH&limit=1").await;
+    assert_eq!(first_ids, [1]);
+    assert_eq!(brokers(&format!("q=NORTH&limit=1&from={}", next.unwrap())).await, (vec![3], None));
     assert_eq!(brokers("q=fenced").await, (vec![], None));
     assert_eq!(client.get("/v1/brokers?limit=0").await.status, 400);
 
@@ -408,8 +409,8 @@ async fn lists_support_search_paging_and_csv() {
     }
     let first_page = client.get("/v1/users?limit=1").await.json();
     assert_eq!(
-        (first_page["users"].as_array().map(Vec::len), &first_page["next"]),
-        (Some(1), &json!(1))
+        (first_page["users"].as_array().map(Vec::len), first_page["next"].is_string()),
+        (Some(1), true)
     );
     let users = client.get("/v1/users?q=%3DA").await.json();
     assert_eq!((&users["users"][0]["user"], &users["next"]), (&json!("=a"), &json!(null)));

@@ -118,7 +118,7 @@ pub(super) async fn watch(cluster: &Cluster) {
 
 /// Writes to each node in turn, whether earlier writes have a response or not.
 async fn keep_writing(cluster: &Cluster) {
-    for number in 0.. {
+    for number in 0..usize::MAX {
         let nodes = cluster.hosts();
         let bytes = if number % 7 < 2 { LARGE_PACKET_BYTES } else { 0 };
         cluster.clients.write(nodes[number % nodes.len()], bytes);
@@ -155,7 +155,7 @@ async fn check_isolated_leader(cluster: &Cluster) {
 async fn check_false_health(cluster: &Cluster) {
     let began_at = world::elapsed();
     let (mut timer, mut requests) = (interval(STATUS_INTERVAL), FuturesUnordered::new());
-    for number in 0.. {
+    for number in 0..usize::MAX {
         let nodes = cluster.hosts();
         // `yakt status` asks a node for the leader, and then the leader for the health.
         let first_node = nodes[number % nodes.len()];

@@ -117,7 +117,7 @@ class Client(threading.Thread):
 
     def read(self, name, _count):
         try:
-            told, _ = self.node.request_json(f"/v1/topics/{name}?consistent=true")
+            told, _ = self.node.request_json(f"/v1/topics/{name}")
         except urllib.error.HTTPError as error:
             if error.code == 404:
                 return "ok", "", 0

@@ -243,7 +243,7 @@ class Run:
             it.kill()
 
     def agree(self):
-        shown = [node.request_json("/v1/topics") for node in self.cluster.nodes]
+        shown = [node.request_json("/v1/topics?consistent=false") for node in self.cluster.nodes]
         return all((topics, told["YAKt-Offset"]) == (shown[0][0], shown[0][1]["YAKt-Offset"]) for topics, told in shown)
 
     def judge(self):

@@ -117,7 +117,7 @@ class Reader(threading.Thread):
 
     def topic(self):
         name = self.history.topic(self.rng)
-        told, headers = self.node.request_json(f"/v1/topics/{name}")
+        told, headers = self.node.request_json(f"/v1/topics/{name}?consistent=false")
         told = {"topic": name, "id": client.hexadecimal(told["id"]), "count": len(told["partitions"])}
         return told | {"offset": int(headers["YAKt-Offset"]), "time": int(headers["YAKt-Time"])}
 

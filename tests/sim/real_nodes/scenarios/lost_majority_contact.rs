@@ -5,7 +5,7 @@ use axum::http::{Method, StatusCode};
 use super::waiting::wait_for_line;
 use super::*;
 
-const CONFIRMED_READS: [&str; 2] = ["/v1/acls?consistent=true", "/readyz"];
+const CONFIRMED_READS: [&str; 2] = ["/v1/acls", "/readyz"];
 
 #[test]
 #[ignore = "it is a long simulation"]

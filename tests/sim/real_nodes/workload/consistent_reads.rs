@@ -1,4 +1,4 @@
-//! Clients that read with `consistent=true`, each time at a random node.
+//! Clients that read over HTTP, each time at a random node.
 //!
 //! The check `stale read` fails if a node answers although it lacks records that any node had shown before the request.
 
@@ -24,7 +24,7 @@ async fn keep_reading(cluster: &Cluster) {
         sleep_up_to(PAUSE_MAX).await;
         let Some(node) = cluster.random_node() else { continue };
         let shown_offset = cluster.hosts().into_iter().filter_map(end_offset).max().unwrap_or(0);
-        let response = cluster.send_http(node, Method::GET, "/v1/acls?consistent=true").await;
+        let response = cluster.send_http(node, Method::GET, "/v1/acls").await;
         if let Some((StatusCode::OK, _)) = response
             && let Some(offset) = end_offset(node).filter(|offset| *offset < shown_offset)
         {
