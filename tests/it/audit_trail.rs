@@ -125,7 +125,7 @@ fn cli_output_and_server_log_show_previous_values() {
         assert_eq!(change_lines(unix_time).len(), 1);
         assert!(
             stderr_text(&tail(&["--since", "2020-01-01 06:14"]))
-                .contains("is read as 2020-01-01T06:14:00Z")
+                .contains("is read as local time, which is ")
         );
         assert_eq!(successful_stdout(run_yakt(root, &["tail", address, "--until", "-1h"])), "");
 

@@ -316,7 +316,7 @@ async fn observer_shows_only_committed_records_and_sends_only_reads() {
             "{path}"
         );
     }
-    assert_eq!(setup.topics("").await, ["later", "orders"]);
+    assert_eq!(setup.topics("consistent=false").await, ["later", "orders"]);
     setup.assert_only_reads();
 }
 

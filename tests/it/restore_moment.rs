@@ -248,8 +248,8 @@ fn yes_alone_takes_only_harmless_steps() {
     }
     set_acl(&node, "grown", "app", true);
 
-    let diff = run_yakt(root.path(), &["diff", node.kafka_address(), "--since", &moment]);
-    let hint = format!("yakt restore {} --at {moment}", node.kafka_address());
+    let diff = run_yakt(root.path(), &["diff", "node.properties", "--since", &moment]);
+    let hint = format!("yakt restore node.properties --at {moment}");
     assert!(String::from_utf8_lossy(&diff.stderr).contains(&hint), "{hint}: {diff:?}");
     let acls_only = successful_stdout(restore(&["--at", &moment, "--acls", "--yes"]));
     assert!(

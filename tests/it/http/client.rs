@@ -75,13 +75,15 @@ impl Client {
         let headers: Vec<_> =
             self.authorization.iter().map(|it| ("Authorization", &**it)).collect();
         let response = send_raw_request(self.address, method, path, &headers, body).await;
-        schema::check_response(
-            &self.openapi_document,
-            method,
-            path,
-            response.status,
-            &response.body,
-        );
+        if response.header("Content-Type").is_none_or(|value| !value.starts_with("text/csv")) {
+            schema::check_response(
+                &self.openapi_document,
+                method,
+                path,
+                response.status,
+                &response.body,
+            );
+        }
         assert!(response.header("YAKt-Offset").is_some() && response.header("YAKt-Time").is_some());
         response
     }

@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use futures::future::join_all;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use yakt::internals::controller::BoxedFuture;
 use yakt::internals::controller::leader_router::RemoteLeader;
 use yakt::internals::feed::PublishedState;
 use yakt::internals::http::HttpContext;
 
-use super::client::Client;
+use super::client::{Client, TIMEOUT};
 use super::node::{NoLeader, Node, follower_context, start_server};
 
 const LEADERLESS_ROUTES: [&str; 10] = [
@@ -27,11 +27,15 @@ const LEADERLESS_ROUTES: [&str; 10] = [
     "/v1/time",
 ];
 
-/// The state of the leader, as one of its followers has it.
-fn followed_state(leader: &Node) -> Arc<PublishedState> {
-    let mut state = PublishedState::clone(&leader.state_sender.borrow());
-    state.quorum.active = false;
-    Arc::new(state)
+/// Gives a follower all that the leader has.
+fn replicate(leader: &Node, follower_state: &watch::Sender<Arc<PublishedState>>) {
+    follower_state.send_modify(|state| {
+        let quorum = state.quorum.clone();
+        *state = Arc::new(PublishedState {
+            quorum,
+            ..PublishedState::clone(&leader.state_sender.borrow())
+        });
+    });
 }
 
 #[tokio::test]
@@ -39,7 +43,7 @@ async fn node_without_a_leader_shows_its_state_only_on_request() {
     let (leader, leader_client) = Node::start_with_client().await;
     leader_client.create_topic("Likes").await;
     let (follower, state_sender) = follower_context(Arc::new(NoLeader));
-    state_sender.send_replace(followed_state(&leader));
+    replicate(&leader, &state_sender);
     let server = start_server(follower).await;
     let client = &Client::connect(server.addresses()[0]).await;
     let reads = client.read_routes().map(|path| ("GET", path, "")).chain(
@@ -104,11 +108,13 @@ async fn reads_share_a_confirmation_but_none_that_began_before_them() {
         answers: Arc::clone(&answers),
         decided_count: Arc::clone(&decided_count),
     }));
-    state_sender.send_replace(followed_state(&leader));
+    replicate(&leader, &state_sender);
     let server = start_server(follower).await;
     let client = Client::connect(server.addresses()[0]).await;
     let wait_for_decisions = async |count| {
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
         while decided_count.load(Ordering::SeqCst) < count {
+            assert!(tokio::time::Instant::now() < deadline, "no confirmation {count}");
             tokio::task::yield_now().await;
         }
     };
@@ -122,7 +128,7 @@ async fn reads_share_a_confirmation_but_none_that_began_before_them() {
             }
             answers.add_permits(1);
             wait_for_decisions(2).await;
-            state_sender.send_replace(followed_state(&leader));
+            replicate(&leader, &state_sender);
             answers.add_permits(READS);
         };
         tokio::join!(join_all((0..READS).map(|_| client.get("/v1/topics/Likes"))), release).0

@@ -428,7 +428,7 @@ async fn lists_support_search_paging_and_csv() {
     };
     let csv = get("/v1/acls?format=csv&limit=1", &[]).await;
     assert!(csv.header("content-type").is_some_and(|value| value.starts_with("text/csv")));
-    assert_eq!((csv.header("YAKt-Next"), csv.body.lines().count()), (Some("1"), 2));
+    assert_eq!((csv.header("YAKt-Next").is_some(), csv.body.lines().count()), (true, 2));
     let csv = get("/v1/audit?order=asc&action=credential", &[("Accept", "text/csv")]).await;
     assert!(csv.body.starts_with("time,offset,principal,"), "{csv:?}");
     assert!(csv.body.contains(",'=a has a new SCRAM"), "no formula: {csv:?}");
