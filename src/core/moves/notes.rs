@@ -96,6 +96,13 @@ pub(super) fn unusable_broker_notes(ctx: &MoveContext<'_>) -> Vec<String> {
             first_ids(cordoned_brokers)
         ));
     }
+    let sessionless_brokers = sessionless_broker_ids(ctx);
+    if !sessionless_brokers.is_empty() {
+        notes.push(format!(
+            "Brokers that were registered over HTTP get no replicas, because they send no heartbeats and copy no \
+             records: {sessionless_brokers}"
+        ));
+    }
     if ctx.intent.rebalance.is_none() {
         let inactive_brokers = image.brokers().filter(|it| !it.is_active()).map(|it| it.id);
         let inactive_brokers: Vec<_> = inactive_brokers.filter(stays).collect();
@@ -127,6 +134,22 @@ pub(super) fn unusable_broker_notes(ctx: &MoveContext<'_>) -> Vec<String> {
     let omitted_count = down_brokers.len().saturating_sub(LISTED_BROKERS_MAX);
     notes.extend((omitted_count > 0).then(|| format!("The same holds for {omitted_count} more")));
     notes
+}
+
+/// `2 brokers can take replicas`, and which ones cannot although they are up.
+pub(super) fn destinations_text(ctx: &MoveContext<'_>, model: &ClusterModel<'_>) -> String {
+    let text = format!("{} can take replicas", count_text(model.destinations().count(), "broker"));
+    match sessionless_broker_ids(ctx) {
+        ids if ids.is_empty() => text,
+        ids => format!("{text} (brokers that were registered over HTTP cannot: {ids})"),
+    }
+}
+
+/// The first brokers that were registered over HTTP and are not decommissioned.
+fn sessionless_broker_ids(ctx: &MoveContext<'_>) -> String {
+    let image = ctx.view.image;
+    let ids = image.brokers().map(|broker| broker.id);
+    first_ids(ids.filter(|id| image.is_sessionless(*id) && !ctx.intent.is_leaving(*id)))
 }
 
 /// `a-0, a-1, a-2, …`.

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::balance_leaders::balance_leaders;
 use super::model::{ClusterModel, Measure};
-use super::notes::format_partitions;
+use super::notes::{destinations_text, format_partitions};
 use super::planned_move::PlannedMove;
 use super::rack_spread::RackLoss;
 use super::report::size_text;
@@ -297,10 +297,9 @@ fn describe_obstacle(
                 .map(|partition| model.replicas(*partition).len())
                 .max()
                 .unwrap_or(0);
-            let broker_count_text = count_text(model.destinations().count(), "broker");
             format!(
-                "the replication factor is {factor}, and {broker_count_text} can take replicas. Add or start a broker, or \
-                 lower the replication factor"
+                "the replication factor is {factor}, and {}. Add or start a broker, or lower the replication factor",
+                destinations_text(ctx, model)
             )
         }
         ObstacleCause::Racks(loss) => describe_rack_loss(ctx, broker, loss),

@@ -11,6 +11,7 @@ use super::summary::{OperationKind, OperationLog};
 use super::wait_reasons::MoveDelay;
 use super::{MoveContext, PartitionKey, partition_key, partition_name};
 use crate::base::ids::{BrokerId, Millis};
+use crate::base::text::phrases::count_text;
 use crate::image::PartitionView;
 use crate::rules::elections::leader_eligibility::offline_replicas;
 use crate::rules::stored_state::move_throttles;
@@ -55,6 +56,9 @@ struct ReportBuilder<'a> {
     remaining_traffic_bytes: BTreeMap<(BrokerId, bool), u64>,
     bytes_copied: u64,
     bytes_left: u64,
+    /// The moves that copy a partition, and those of them whose size no broker has reported.
+    copy_count: usize,
+    unmeasured_copy_count: usize,
     /// The first reason of each kind, with its state and the number of its partitions.
     reasons: BTreeMap<ReasonKind, (MoveState, String, usize)>,
 }
@@ -131,6 +135,15 @@ impl MoveProgress {
         let report = &mut builder.report;
         if !sizes.is_known() {
             return;
+        }
+        if builder.unmeasured_copy_count > 0 {
+            report.notes.push(format!(
+                "No broker has reported the size of {} to copy, so the sums of bytes are incomplete",
+                count_text(builder.unmeasured_copy_count, "partition")
+            ));
+            if builder.unmeasured_copy_count == builder.copy_count {
+                return;
+            }
         }
         let measured_at = sizes.measured_at;
         let done_bytes = bytes_completed.saturating_add(builder.bytes_copied);
@@ -230,6 +243,8 @@ impl<'a> ReportBuilder<'a> {
             remaining_traffic_bytes: BTreeMap::new(),
             bytes_copied: 0,
             bytes_left: 0,
+            copy_count: 0,
+            unmeasured_copy_count: 0,
             reasons: BTreeMap::new(),
         }
     }
@@ -244,6 +259,10 @@ impl<'a> ReportBuilder<'a> {
     ) {
         let sizes = self.ctx.sizes;
         let size = sizes.bytes(planned_move.partition);
+        let is_measured =
+            planned_move.from.iter().any(|broker| sizes.broker_bytes(*broker).is_some());
+        self.copy_count += usize::from(planned_move.copies());
+        self.unmeasured_copy_count += usize::from(planned_move.copies() && !is_measured);
         let mut bytes = 0;
         let mut remaining_bytes = 0;
         for broker in planned_move.adding() {
@@ -259,7 +278,10 @@ impl<'a> ReportBuilder<'a> {
                 // The image counts a replica from the start of its copy.
                 row.replicas -= usize::from(is_running);
                 row.replicas_after += usize::from(!is_running);
-                row.bytes_after = row.bytes_after.map(|bytes| bytes.saturating_add(missing_bytes));
+                row.bytes_after = row
+                    .bytes_after
+                    .filter(|_| is_measured)
+                    .map(|bytes| bytes.saturating_add(missing_bytes));
             });
         }
         self.bytes_left = self.bytes_left.saturating_add(remaining_bytes);
@@ -297,8 +319,6 @@ impl<'a> ReportBuilder<'a> {
         self.report.state = self.report.state.max(state);
         if self.report.moves.len() < LISTED_MAX {
             let numbers = |list: &[BrokerId]| list.iter().map(|broker| broker.0).collect();
-            let is_measured =
-                planned_move.from.iter().any(|broker| sizes.broker_bytes(*broker).is_some());
             self.report.moves.push(PartitionMove {
                 topic: partition.topic_name().to_owned(),
                 partition: partition.index(),
@@ -447,10 +467,7 @@ impl<'a> ReportBuilder<'a> {
         // Replicas differ slightly in size, so the sum of the moves is not exact.
         let emptied_brokers = brokers.values_mut().filter(|row| row.replicas_after == 0);
         emptied_brokers.for_each(|row| row.bytes_after = row.bytes_after.map(|_| 0));
-        MovesReport {
-            brokers: brokers.into_values().collect(),
-            notes: build_report_notes(ctx, report.state),
-            ..report
-        }
+        report.notes.splice(0..0, build_report_notes(ctx, report.state));
+        MovesReport { brokers: brokers.into_values().collect(), ..report }
     }
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use super::MoveContext;
 use super::balance_topics::TopicSpread;
 use super::model::{ClusterModel, Measure};
-use super::notes::format_partitions;
+use super::notes::{destinations_text, format_partitions};
 use crate::base::text::phrases::{count_text, first_ids};
 use crate::rules::elections::leader_eligibility::offline_replicas;
 use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
@@ -199,10 +199,9 @@ fn describe_obstacle(
                  its replicas are in sync, or cancel the change"
             )
         }
-        FactorObstacle::TooFewBrokers => format!(
-            "{} can take replicas. Add or start a broker",
-            count_text(model.destinations().count(), "broker")
-        ),
+        FactorObstacle::TooFewBrokers => {
+            format!("{}. Add or start a broker", destinations_text(ctx, model))
+        }
         FactorObstacle::RackUnavailable => {
             let stays = |id| ctx.view.image.broker(id).is_some() && !ctx.intent.is_leaving(id);
             let unusable = model

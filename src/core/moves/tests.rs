@@ -523,8 +523,27 @@ fn copy_requires_source_and_destination_sizes() {
     assert!(round.start.is_empty());
     assert_eq!(report.reasons, ["a-0 waits until broker 2 reports its log directories"]);
     assert_eq!(report.moves[0].bytes, Some(0));
-    assert_eq!(run_with_reports(&[4]).1.moves[0].bytes, None, "no replica has reported its size");
+    let (_, report) = run_with_reports(&[4]);
+    assert_eq!(report.moves[0].bytes, None, "no replica has reported its size");
+    assert_eq!((report.bytes_left, report.brokers[3].bytes_after), (None, None));
+    assert_eq!(
+        report.notes,
+        [
+            "No broker has reported the size of 1 partition to copy, so the sums of bytes are incomplete"
+        ]
+    );
     assert_eq!(raw_ids(&run_with_reports(&[2, 4]).0.start[0].to), [4, 2]);
+}
+
+#[test]
+fn report_names_the_brokers_that_were_registered_over_http() {
+    let mut cluster = TestCluster::new().with_brokers(3).with_topic("a", &[&[1, 2]]);
+    let incarnation = cluster.image.broker(BrokerId(3)).unwrap().incarnation_id;
+    cluster.image.restore_sessionless_marks(&[incarnation]);
+    let report = Operation::new(cluster).decommission(&[1]).run_round();
+    let cause = "1 broker can take replicas (brokers that were registered over HTTP cannot: 3)";
+    assert!(report.reasons[0].contains(cause), "{report:?}");
+    assert!(report.notes.iter().any(|note| note.ends_with("copy no records: 3")), "{report:?}");
 }
 
 #[test]
