@@ -3,6 +3,7 @@
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::change_filter::SearchText;
 use super::event_summary::PartitionEffects;
 use super::offset_or_time::MomentJson;
 use crate::controller::{BackgroundTask, ChangeSource, RecordOrigin};
@@ -64,6 +65,9 @@ pub(crate) struct EntryJson {
     /// `None`: the entry gets no summary.
     #[serde(skip)]
     effects: Option<PartitionEffects>,
+    /// The text by which a search has found some of its changes.
+    #[serde(skip)]
+    pub(super) search_text: Option<SearchText>,
 }
 
 impl EntryJson {
@@ -107,8 +111,14 @@ impl EntryJson {
         None
     }
 
-    /// Leaves out all but the first changes, and counts the others.
+    /// Leaves out all but the first changes that were searched for, and counts the others.
     pub(super) fn truncate_changes(&mut self) {
+        if let Some(text) = &self.search_text
+            && self.changes.iter().any(|change| text.is_in_change(change))
+        {
+            self.more += self.changes.extract_if(.., |change| !text.is_in_change(change)).count();
+            self.changes.shrink_to_fit();
+        }
         if self.changes.len() > CHANGES_MAX {
             self.more += self.changes.drain(CHANGES_MAX..).count();
             self.changes.shrink_to_fit();
@@ -145,6 +155,7 @@ impl EntryJson {
             more: 0,
             began: None,
             effects,
+            search_text: None,
         }
     }
 }

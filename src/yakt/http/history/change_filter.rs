@@ -1,5 +1,7 @@
 //! Filters changes by their origin, by what was changed, and by the rights of their reader.
 
+use std::sync::Arc;
+
 use axum::extract::Query;
 use serde::Deserialize;
 
@@ -48,6 +50,8 @@ query_parameters! {
         host: Option<NamePattern> = Text,
         /// Only changes by this API, like DeleteTopics; HTTP; or yakt, for commands like yakt restore.
         api: Option<NamePattern> = Text,
+        /// Only changes of this author, as the console names it: the principal, controller, or a node like broker 101.
+        author: Option<NamePattern> = Text,
         /// people: only changes by users and their programs; cluster: only those by brokers and controllers.
         by: Option<String> = OneOf(&["people", "cluster"]),
     }
@@ -64,7 +68,7 @@ query_parameters! {
         topic: Option<NamePattern> = Text,
         /// Only changes of the resource with this key.
         key: Option<NamePattern> = Text,
-        /// Only entries that contain this text.
+        /// Only entries that contain this text. An amount like 30 days or 1 GiB also finds the settings with this value.
         q: Option<SearchText> = Text,
         /// true: include ISR changes and other routine changes of brokers.
         routine: Option<String> = Flag,
@@ -86,14 +90,115 @@ impl From<String> for SelectedActions {
     }
 }
 
-/// A text in lowercase.
+/// A text that is searched in any case. It also finds what the console shows in place of a value or an origin.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(from = "String")]
-struct SearchText(String);
+pub(crate) struct SearchText {
+    /// In lowercase.
+    text: Arc<str>,
+    /// The text as a part of the name of a setting, which can be empty, and its value: `retention.ms = 30 days`.
+    setting: Option<(Arc<str>, Amount)>,
+}
 
 impl From<String> for SearchText {
     fn from(text: String) -> Self {
-        Self(text.to_lowercase())
+        let text = text.to_lowercase();
+        let has_name = text.starts_with(char::is_alphabetic) && text != NO_LIMIT;
+        let (name, values) =
+            text.split_once([' ', '=']).filter(|_| has_name).unwrap_or(("", &*text));
+        let amount = values.rsplit(['=', '→']).next().and_then(Amount::parse);
+        Self { setting: amount.map(|amount| (name.into(), amount)), text: text.into() }
+    }
+}
+
+impl SearchText {
+    /// Whether a setting or a quota contains the text, or has the amount that it names.
+    pub(crate) fn is_in_setting(&self, name: &str, value: &str) -> bool {
+        self.is_in(&format!("{name} = {value}")) || self.names_amount(name, value)
+    }
+
+    pub(super) fn is_in_change(&self, change: &ChangeDescription) -> bool {
+        let is_in_value = |(name, value): (&String, &Option<String>)| {
+            value
+                .as_deref()
+                .is_some_and(|value| *value == *self.text || self.names_amount(name, value))
+        };
+        self.is_in(&change.text)
+            || self.is_in(&change.key)
+            || (change.action == "acl.add" && self.is_in(&format!("created ACL: {}", change.text)))
+            || change.values.iter().any(is_in_value)
+    }
+
+    fn is_in_origin(&self, entry: &EntryJson) -> bool {
+        let fields = [&entry.principal, &entry.client_id, &entry.host, &entry.api];
+        let mut texts = fields.into_iter().flatten().map(String::as_str).chain(entry.because);
+        texts.any(|text| self.is_in(text)) || self.is_in(&author_name(entry))
+    }
+
+    fn is_in(&self, text: &str) -> bool {
+        text.to_lowercase().contains(&*self.text)
+    }
+
+    fn names_amount(&self, name: &str, value: &str) -> bool {
+        self.setting.as_ref().is_some_and(|(name_part, amount)| {
+            name.contains(&**name_part) && amount.is_value_of(name, value)
+        })
+    }
+}
+
+/// The value of a setting as `setting` in `console/format.js` writes it.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Amount {
+    Millis(f64),
+    Bytes(f64),
+    Count(f64),
+    Unlimited,
+}
+
+const NO_LIMIT: &str = "no limit";
+const DURATION_UNITS: [(&str, f64); 5] =
+    [("ms", 1.0), ("second", 1e3), ("minute", 60e3), ("hour", 3_600e3), ("day", 86_400e3)];
+/// Each is 1,024 times the one before.
+const SIZE_UNITS: [&str; 5] = ["b", "kib", "mib", "gib", "tib"];
+
+impl Amount {
+    /// `text` is in lowercase.
+    fn parse(text: &str) -> Option<Self> {
+        let number = |word: &str| {
+            word.replace(',', "").parse::<f64>().ok().filter(|number| number.is_finite())
+        };
+        let words: Vec<_> = text.trim().trim_end_matches("/s").split_whitespace().collect();
+        let size_power = words.last().and_then(|unit| SIZE_UNITS.iter().position(|it| it == unit));
+        match (&*words, size_power) {
+            ([], _) => None,
+            _ if text.trim() == NO_LIMIT => Some(Self::Unlimited),
+            ([count], _) => number(count).map(Self::Count),
+            ([count, _], Some(power)) => {
+                Some(Self::Bytes(number(count)? * 1024_f64.powi(power as i32)))
+            }
+            _ => {
+                let millis = |pair: &[&str]| {
+                    let [count, unit] = pair else { return None };
+                    let is_unit =
+                        |name| [Some(*unit), unit.strip_suffix('s')].contains(&Some(name));
+                    let (_, unit_ms) = DURATION_UNITS.iter().find(|(name, _)| is_unit(*name))?;
+                    Some(number(count)? * unit_ms)
+                };
+                words.chunks(2).map(millis).sum::<Option<f64>>().map(Self::Millis)
+            }
+        }
+    }
+
+    fn is_value_of(self, name: &str, value: &str) -> bool {
+        let equals = |amount: f64| value.trim().parse() == Ok(amount);
+        match self {
+            Self::Millis(ms) => name.ends_with("ms") && equals(ms),
+            Self::Bytes(bytes) => name.contains("byte") && equals(bytes),
+            Self::Count(count) => equals(count),
+            Self::Unlimited => {
+                value.trim().parse() == Ok(i64::MAX) || (name.contains("retention") && equals(-1.0))
+            }
+        }
     }
 }
 
@@ -185,7 +290,7 @@ impl ChangeFilter {
 
     /// Whether changes with this origin may match.
     pub(crate) fn matches_origin(&self, origin: &RecordOrigin) -> bool {
-        let OriginFilter { principal, client, host, api: api_pattern, by } = &self.who;
+        let OriginFilter { principal, client, host, api: api_pattern, by, .. } = &self.who;
         let api = api_name(origin.source);
         origin.source != ChangeSource::BackgroundTask(BackgroundTask::Idle)
             && matches_pattern(principal, &origin.principal)
@@ -216,17 +321,28 @@ impl ChangeFilter {
         self.what.topic.is_some() || self.what.key.is_some()
     }
 
-    /// Whether the entry has the wanted kind of author, and contains the search text.
-    pub(crate) fn matches_entry(&self, entry: &EntryJson) -> bool {
+    /// The entry, if it matches. If its changes contain the search text and its origin does not, it keeps that text, so
+    /// that folding leaves out only the other changes.
+    pub(crate) fn select_entry(&self, mut entry: EntryJson) -> Option<EntryJson> {
+        if !self.matches_entry(&entry) {
+            return None;
+        }
+        entry.search_text = self.what.q.clone().filter(|text| !text.is_in_origin(&entry));
+        Some(entry)
+    }
+
+    /// Whether the entry has the wanted author, and contains the search text.
+    pub(super) fn matches_entry(&self, entry: &EntryJson) -> bool {
         match self.who.by.as_deref() {
             Some("people") if is_cluster_initiated(entry) => return false,
             Some("cluster") if !is_cluster_initiated(entry) => return false,
             _ => {}
         }
-        let Some(search_text) = self.what.search_text() else { return true };
-        let origin_fields = [&entry.principal, &entry.client_id, &entry.host, &entry.api];
-        origin_fields.into_iter().flatten().any(|text| text.to_lowercase().contains(search_text))
-            || entry.changes.iter().any(|change| contains_text(change, search_text))
+        (self.who.author.is_none() || matches_pattern(&self.who.author, &author_name(entry)))
+            && self.what.q.as_ref().is_none_or(|text| {
+                text.is_in_origin(entry)
+                    || entry.changes.iter().any(|change| text.is_in_change(change))
+            })
     }
 }
 
@@ -239,11 +355,7 @@ impl ActionFilter {
     /// Whether this change matches, including the search text.
     pub(crate) fn matches_change_and_text(&self, change: &ChangeDescription) -> bool {
         self.matches_change(ChangeAuthor::Other, change)
-            && self.search_text().is_none_or(|search_text| contains_text(change, search_text))
-    }
-
-    fn search_text(&self) -> Option<&str> {
-        self.q.as_ref().map(|SearchText(text)| text.as_str())
+            && self.q.as_ref().is_none_or(|text| text.is_in_change(change))
     }
 
     fn matches_change(&self, author: ChangeAuthor, change: &ChangeDescription) -> bool {
@@ -285,9 +397,15 @@ fn is_cluster_initiated(entry: &EntryJson) -> bool {
     is_node_api(entry.api.as_deref()) || (has_node_id && entry.changes.iter().all(is_internal))
 }
 
-/// Whether the change contains this text, which is in lowercase.
-fn contains_text(change: &ChangeDescription, search_text: &str) -> bool {
-    [&change.text, &change.key].into_iter().any(|text| text.to_lowercase().contains(search_text))
+/// Who made the change, as `who` in `console/format.js` writes it.
+fn author_name(entry: &EntryJson) -> String {
+    let node_id = entry.client_id.as_deref().unwrap_or_default();
+    match entry.api.as_deref() {
+        _ if entry.because.is_some() => "controller".to_owned(),
+        Some("ControllerRegistration") => format!("controller {node_id}"),
+        Some(api) if NODE_APIS.contains(&api) => format!("broker {node_id}"),
+        _ => entry.principal.clone().unwrap_or_default(),
+    }
 }
 
 fn matches_pattern(pattern: &Option<NamePattern>, name: &str) -> bool {
@@ -319,6 +437,32 @@ mod tests {
         let ActionFilter { topic, key, q, .. } = filter("topic=*ORD*&key=Or*&q=ALICE");
         assert_eq!(topic, Some(NamePattern::Part("ord".to_owned())));
         assert_eq!(key, Some(NamePattern::Prefix("Or".to_owned())));
-        assert_eq!(q, Some(SearchText("alice".to_owned())));
+        assert_eq!(&*q.unwrap().text, "alice");
+    }
+
+    #[test]
+    fn settings_are_found_as_the_console_shows_them() {
+        for (text, name, value, is_found) in [
+            ("Retention", "retention.ms", "1", true),
+            ("cleanup.policy = compact", "cleanup.policy", "compact", true),
+            ("30 days", "retention.ms", "2592000000", true),
+            ("30 days", "retention.ms", "25920000000", false),
+            ("30 days", "retention.bytes", "2592000000", false),
+            ("1 day 12 hours", "retention.ms", "129600000", true),
+            ("1,500 ms", "flush.ms", "1500", true),
+            ("retention.ms = 1 hour", "retention.ms", "3600000", true),
+            ("retention.ms 1 day → 1 hour", "retention.ms", "3600000", true),
+            ("retention 1 hour", "segment.ms", "3600000", false),
+            ("1.5 GiB", "segment.bytes", "1610612736", true),
+            ("1 MiB/s", "producer_byte_rate", "1048576", true),
+            ("10,000", "flush.messages", "10000", true),
+            ("no limit", "retention.bytes", "-1", true),
+            ("no limit", "flush.ms", "9223372036854775807", true),
+            ("no limit", "compression.gzip.level", "-1", false),
+            ("1 day 1 GiB", "retention.ms", "86400000", false),
+        ] {
+            let search_text = SearchText::from(text.to_owned());
+            assert_eq!(search_text.is_in_setting(name, value), is_found, "{text}: {name}={value}");
+        }
     }
 }

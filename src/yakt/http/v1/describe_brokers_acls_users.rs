@@ -3,7 +3,7 @@
 use axum::Extension;
 use axum::extract::{Query, State};
 use axum::response::Response;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -93,11 +93,21 @@ pub(crate) struct BrokersJson {
     next: Option<String>,
 }
 
+query_parameters! {
+    #[derive(Deserialize)]
+    pub(crate) struct BrokersQuery {
+        #[serde(flatten)]
+        list: ListQuery,
+        /// Only the brokers with these ids, separated by commas.
+        ids: Option<String> = Schema(r#"{"type": "string", "pattern": "^[0-9]{1,9}(,[0-9]{1,9})*$"}"#),
+    }
+}
+
 /// `GET /v1/brokers`. The search also finds racks, hosts, ids, and `fenced` brokers.
 pub(crate) async fn get_brokers(
     Extension(ListQueue(queue)): Extension<ListQueue>,
     requested_state: RequestedState,
-    CheckedExtractor(Query(query)): CheckedExtractor<Query<ListQuery>>,
+    CheckedExtractor(Query(query)): CheckedExtractor<Query<BrokersQuery>>,
 ) -> Response {
     queue
         .respond_with_budget(move |budget| list_brokers(requested_state.image(), &query, budget))
@@ -106,17 +116,22 @@ pub(crate) async fn get_brokers(
 
 fn list_brokers(
     image: &Image,
-    query: &ListQuery,
+    query: &BrokersQuery,
     budget: &ItemBudget,
 ) -> Result<JsonReply<BrokersJson>, HttpError> {
+    let parse_ids =
+        |ids: &str| ids.split(',').map(str::parse).collect::<Result<FxHashSet<i32>, _>>();
+    let ids = query.ids.as_deref().map(parse_ids).transpose().map_err(|_| {
+        HttpError::bad_request("ids must be the ids of brokers, separated by commas.")
+    })?;
     let search_text = |broker: &&BrokerRegistration| {
         let hosts: Vec<_> = broker.end_points.iter().map(|endpoint| &*endpoint.host).collect();
         let state = if broker.fenced { "fenced" } else { "alive" };
         let rack = broker.rack.as_deref().unwrap_or_default();
         format!("{} {state} {rack} {}", broker.id.0, hosts.join(" "))
     };
-    let (page, next_page_start) = query.select_page(
-        image.brokers(),
+    let (page, next_page_start) = query.list.select_page(
+        image.brokers().filter(|broker| ids.as_ref().is_none_or(|ids| ids.contains(&broker.id.0))),
         usize::MAX,
         |broker| broker.id.0,
         search_text,

@@ -46,6 +46,8 @@ query_parameters! {
         state: Option<String> = OneOf(&partition_conditions::NAMES),
         /// Only topics that set this key themselves, like retention.ms; *: any key.
         config: Option<String> = Text,
+        /// Only topics with a setting of their own that contains this text, or has this value, like 30 days.
+        setting: Option<String> = Text,
         /// false: leave out internal topics, whose names begin with two underscores.
         internal: Option<String> = Flag,
         /// true: ask the brokers for the sizes, which takes up to 15 seconds. Not with at; sort=size implies it.
@@ -128,7 +130,7 @@ struct TopicJson {
     /// `min.insync.replicas` as it applies; null for a caller that may not describe configurations, as what follows.
     #[schema(required = true)]
     min_insync_replicas: Option<i32>,
-    /// `retention.ms` as it applies; -1: no limit.
+    /// `retention.ms` as it applies; -1: no limit of time.
     #[schema(required = true)]
     retention_ms: Option<i64>,
     /// `cleanup.policy` as it applies.
@@ -138,6 +140,9 @@ struct TopicJson {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(required = false)]
     assumed: BTreeMap<&'static str, Assumption>,
+    /// `retention.bytes` as it applies, for each partition; -1: no limit of size. Absent if it is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retention_bytes: Option<i64>,
     /// The settings of the topic itself.
     #[schema(required = true)]
     config: Option<BTreeMap<String, String>>,

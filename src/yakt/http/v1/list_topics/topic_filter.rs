@@ -8,6 +8,7 @@ use super::{SizeSourcesJson, TOPICS_MAX, TopicsJson, TopicsQuery};
 use crate::client::broker_files::BrokerFiles;
 use crate::http::broker_configs::{InheritedConfigs, brokers_with_unknown_file};
 use crate::http::extractors::parse_flag;
+use crate::http::history::change_filter::SearchText;
 use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ItemBudget};
 use crate::http::page_cursor;
 use crate::http::response::HttpError;
@@ -31,6 +32,7 @@ pub(super) struct TopicFilter {
     search_text: String,
     condition: Option<PartitionCondition>,
     config_key: Option<String>,
+    setting_text: Option<SearchText>,
     includes_internal: bool,
     pub(super) needs_sizes: bool,
     sorting: TopicSorting,
@@ -47,6 +49,7 @@ impl TopicFilter {
             search_text: query.q.unwrap_or_default().to_lowercase(),
             condition: query.state.as_deref().and_then(PartitionCondition::from_name),
             config_key: query.config.filter(|key| !key.is_empty()),
+            setting_text: query.setting.filter(|text| !text.is_empty()).map(SearchText::from),
             includes_internal: parse_flag("internal", query.internal)?.unwrap_or(true),
             needs_sizes: parse_flag("sizes", query.sizes)? == Some(true)
                 || order == TopicOrder::Size,
@@ -84,11 +87,16 @@ impl TopicFilter {
                         .is_some_and(|topic_config| key == "*" || topic_config.get(key).is_some())
                         && has_configs(name)
                 })
+                && self.setting_text.as_ref().is_none_or(|text| {
+                    let mut settings = lister.topic_overrides(name).into_iter();
+                    settings.any(|(key, value)| text.is_in_setting(key, value)) && has_configs(name)
+                })
                 && self.condition.is_none_or(|condition| lister.has_condition(*topic, condition))
         };
         let is_unfiltered = self.search_text.is_empty()
             && self.condition.is_none()
             && self.config_key.is_none()
+            && self.setting_text.is_none()
             && self.includes_internal
             && topics.allows_everything();
         let (total, matching_topics): (_, Box<dyn Iterator<Item = TopicView<'_>>>) = if self

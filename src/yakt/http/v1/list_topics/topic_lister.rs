@@ -16,6 +16,7 @@ use yakt_core::rules::configs::{MIN_INSYNC_REPLICAS, Overrides, overrides};
 use yakt_core::rules::policy::TopicPolicy;
 
 const RETENTION_MS: &str = "retention.ms";
+const RETENTION_BYTES: &str = "retention.bytes";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 
 /// The value of a key for a topic, or why it is not known.
@@ -30,6 +31,7 @@ pub(super) struct TopicLister<'a> {
     image: &'a Image,
     min_isr: InheritedValue,
     retention: InheritedValue,
+    retention_bytes: InheritedValue,
     cleanup_policy: InheritedValue,
     context: ConditionContext,
     policy: Option<Arc<TopicPolicy>>,
@@ -48,6 +50,7 @@ impl<'a> TopicLister<'a> {
             image,
             min_isr: inherited_configs.value_by_name(MIN_INSYNC_REPLICAS),
             retention: inherited_configs.value_by_name(RETENTION_MS),
+            retention_bytes: inherited_configs.value_by_name(RETENTION_BYTES),
             cleanup_policy: inherited_configs.value_by_name(CLEANUP_POLICY),
             context: ConditionContext::new(image, uncleanly_elected),
             policy,
@@ -69,6 +72,10 @@ impl<'a> TopicLister<'a> {
 
     pub(super) fn retention(&self, topic: &str) -> TopicValue<'_> {
         self.retention.value_for_topic(self.image, topic, RETENTION_MS)
+    }
+
+    pub(super) fn retention_bytes(&self, topic: &str) -> Option<i64> {
+        parse_number(self.retention_bytes.value_for_topic(self.image, topic, RETENTION_BYTES).0)
     }
 
     pub(super) fn cleanup_policy(&self, topic: &str) -> TopicValue<'_> {
@@ -126,6 +133,7 @@ impl<'a> TopicLister<'a> {
             retention_ms: parse_number(retention.0).filter(|_| has_configs),
             cleanup_policy: cleanup_policy.0.filter(|_| has_configs).map(str::to_owned),
             assumed: assumed_fields.filter(|_| has_configs).collect(),
+            retention_bytes: self.retention_bytes(name).filter(|_| has_configs),
             config: has_configs.then(|| topic_config().collect()),
             protected: self.policy.as_ref().is_some_and(|policy| policy.is_protected(name)),
         }

@@ -186,9 +186,12 @@ impl TopicSorting {
                 return lister.cleanup_policy(name).0.map(|text| SortValue::Text(text.to_owned()));
             }
             TopicOrder::MinInsyncReplicas => parse_number(lister.min_isr_text(name).0),
-            // No limit is the longest retention.
-            TopicOrder::Retention => parse_number(lister.retention(name).0)
-                .map(|ms| if ms == -1 { i64::MAX } else { ms }),
+            // No limit is the longest retention, and a limit of size alone the next one.
+            TopicOrder::Retention => parse_number(lister.retention(name).0).map(|ms| match ms {
+                -1 if lister.retention_bytes(name).is_some_and(|bytes| bytes >= 0) => i64::MAX - 1,
+                -1 => i64::MAX,
+                _ => ms,
+            }),
             TopicOrder::Settings => Some(lister.topic_overrides(name).len() as i64),
         };
         number.map(SortValue::Number)
