@@ -27,5 +27,9 @@ def chromium() -> Iterator[Browser]:
 def show(page: Page, address: str) -> None:
     """Goes to an address, and waits until the screen is complete."""
     page.goto(address)
+    wait_until_complete(page)
+
+
+def wait_until_complete(page: Page) -> None:
     page.evaluate("new Promise(requestAnimationFrame)")
     page.wait_for_function(f"() => {IS_COMPLETE}")

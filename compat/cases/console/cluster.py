@@ -7,6 +7,8 @@ import sys
 import time
 import urllib.error
 from collections.abc import Callable
+from functools import partial
+from itertools import batched
 from pathlib import Path
 from typing import Self
 
@@ -38,6 +40,7 @@ CONTROLLERS = (3001, 3002, 3003)
 ALTER_CLIENT_QUOTAS = 49
 #: A request may create this many partitions, and some more.
 PARTITIONS_PER_REQUEST = 5_000
+ACLS_PER_REQUEST = 5_000
 #: The address of each screen of a filled cluster.
 SCREENS = {
     "overview": "",
@@ -124,7 +127,7 @@ class ConsoleCluster(Cluster):
     def post(self, path: str, record: str, **fields: object) -> dict:
         return json.loads(self.request(path, {"name": record, "fields": fields}))
 
-    def register(self, broker: int, rack: str) -> None:
+    def register(self, broker: int, rack: str | None) -> None:
         """A broker without a process. It has a port of its own, so that the controller does not complete its ISRs."""
         self.proxy = self.proxy or listen(self.controller_addresses[CONTROLLERS[0]], {}, {})
         host, port = self.proxy.split(":")
@@ -180,8 +183,8 @@ class ConsoleCluster(Cluster):
         self.request(f"/v1/brokers/{broker}/decommission", method="DELETE")
         self.wait(lambda: self.get("/v1/moves")["state"] == "idle")
 
-    def delete(self, name: str, client_id: str = "cleanup.py") -> None:
-        self.settle(lambda: self.admin(client_id).delete_topics([name]))
+    def delete(self, *names: str, client_id: str = "cleanup.py") -> None:
+        self.settle(lambda: self.admin(client_id).delete_topics(list(names)))
 
     def settle(self, ask: Callable[[], dict]) -> None:
         """Asks again during an election, which a loaded machine can cause at any time."""
@@ -210,12 +213,19 @@ class ConsoleCluster(Cluster):
         entry = AclBinding(ResourceType.TOPIC, name, pattern, principal, "*", AclOperation.READ, permission)
         self.settle(lambda: self.admin("terraform").create_acls([entry]))
 
+    def allow_many(self, principals: list[str], topic: str) -> None:
+        rights = ("*", AclOperation.READ, AclPermissionType.ALLOW)
+        entries = [AclBinding(ResourceType.TOPIC, topic, ResourcePatternType.LITERAL, it, *rights) for it in principals]
+        for part in batched(entries, ACLS_PER_REQUEST):
+            self.settle(partial(self.admin("terraform").create_acls, list(part)))
+
     def set_password(self, user: str) -> None:
         info = ScramCredentialInfo(ScramMechanism.SCRAM_SHA_256, 4096)
         change = UserScramCredentialUpsertion(user, info, b"secret")
         self.settle(lambda: self.admin("terraform").alter_user_scram_credentials([change]))
 
-    def set_quota(self, user: str, key: str, value: float) -> None:
+    def set_quota(self, user: str | None, key: str, value: float) -> None:
+        """Without a user, it is the default quota."""
         entity = frames.array([frames.text("user") + frames.text(user) + frames.TAGS])
         quota = frames.array([frames.text(key) + struct.pack(">d?", value, False) + frames.TAGS])
         body = frames.array([entity + quota + frames.TAGS]) + b"\0" + frames.TAGS

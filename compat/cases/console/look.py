@@ -8,7 +8,11 @@ from datetime import UTC, datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import freshness
+import long_lists
 import reading_position
+import searches
+import secured
 import usability
 from browser import chromium
 from cluster import CONTROLLERS, ConsoleCluster
@@ -89,10 +93,10 @@ def older_changes_leave_none_out(look: Look) -> None:
     for step in range(230):
         look.cluster.post("/create_topic", "TopicRecord", name=f"many-{step}")
     look.go("changes?action=topic")
-    look.sees("Older changes")
+    look.sees("Page 1: 200 changes")
     read()
-    look.page.get_by_role("button", name="Older changes").click()
-    look.sees("Newest changes")
+    look.turn_page("Next")
+    look.sees("Page 2")
     expect(look.main()).to_contain_text("many-0")
     for step in range(5):
         look.cluster.post("/create_topic", "TopicRecord", name=f"later-{step}")
@@ -101,6 +105,9 @@ def older_changes_leave_none_out(look: Look) -> None:
     entries = look.cluster.get("/v1/audit?action=topic&limit=1000")["entries"]
     expected = [f"#/changes/{it['offset']}" for it in entries if not it["changes"][0]["key"].startswith("later")]
     assert seen == expected, (len(seen), len(expected))
+    # Another filter begins with the newest changes again.
+    look.page.get_by_label("Topic", exact=True).fill("later")
+    look.sees("created later-4")
 
 
 def a_wrong_address_is_no_empty_page(look: Look) -> None:
@@ -185,14 +192,14 @@ def values_of_brokers_are_reported_or_called_their_default(look: Look) -> None:
     look.go("topics?q=single")
     look.sees(r"single\s+healthy\s+1\s+1\s+\S+\s+\S+( default)?\s+broker default\s+broker default")
     look.page.get_by_text("The configuration file of 3 brokers is unknown").click()
-    look.sees("Broker 101, 102, 103: it was registered over HTTP")
+    look.sees("Each of the brokers 101, 102, 103 has an unknown file: it was registered over HTTP")
     assert "cleanup_policy=broker default retention_ms=broker default" in look.cluster.request("/v1/topics?q=single&format=csv")
     look.go("topics/single")
     look.sees(r"Retention\s+broker default")
     look.go("changes?topic=%3Dorders&action=config")
     look.sees(r"retention\.ms broker default → 1 day")
-    with TemporaryDirectory() as folder, ConsoleCluster(Path(folder), CONTROLLERS[:1]) as cluster:
-        other = Look(look.browser, cluster)
+    with look.new_cluster() as other:
+        cluster = other.cluster
         other.sees(r"No brokers.*Controllers\s+1\s+node 3001 is active")
         expect(other.page.get_by_role("status")).not_to_contain_text("Healthy")
         cluster.start_live_broker(1, {"log.retention.hours": "72"})
@@ -208,17 +215,15 @@ def values_of_brokers_are_reported_or_called_their_default(look: Look) -> None:
         other.page.get_by_role("link", name="Show the plan for removing it").click()
         other.sees(r"1 partition to move.*orders\s+0\s+1 → 2.*yakt decommission 1 HOST:PORT --yes")
         assert cluster.get("/v1/moves")["state"] == "idle"
-        look.wrong.extend(other.wrong)
-        other.page.context.close()
 
 
 def sizes_are_reported_or_called_unknown(look: Look) -> None:
     look.go("topics")
-    look.sees(r"single\s+healthy\s+1\s+1\s+unknown.*Sizes on broker 101, 102, 103 are unknown: it was registered over HTTP")
-    with TemporaryDirectory() as folder, ConsoleCluster(Path(folder), CONTROLLERS[:1]) as cluster:
+    look.sees(r"single\s+healthy\s+1\s+1\s+unknown.*Each of the brokers 101, 102, 103 has unknown sizes: it was registered over HTTP")
+    with look.new_cluster() as other:
+        cluster = other.cluster
         cluster.start_live_broker(1, {}, {"a": 2_000, "b": 3_000_000, "__own": 0})
         cluster.create(["a", "b", "__own", "unreported"], [[1]])
-        other = Look(look.browser, cluster)
         other.go("topics")
         other.sees(r"__own.*0 B.*2\.0 kB.*3\.0 MB.*unreported.*unknown.*Brokers were asked for sizes at")
         other.go("topics?sort=size&order=desc")
@@ -232,8 +237,6 @@ def sizes_are_reported_or_called_unknown(look: Look) -> None:
         other.sees(r"/data\s+3\.0 MB\s+10\.0 GB\s+6\.0 GB\s+40%.*A stop would affect 4 partitions")
         other.page.get_by_role("button", name="Previous change").click()
         other.sees(r"Sizes are unknown\. Brokers report only their present sizes")
-        look.wrong.extend(other.wrong)
-        other.page.context.close()
 
 
 def the_time_bar_is_one_line_that_begins_with_the_first_change(look: Look) -> None:
@@ -401,9 +404,11 @@ def a_controller_that_dies_is_a_problem(look: Look) -> None:
     other = next(node for node in CONTROLLERS[1:] if node != dying)
     look.cluster.kill(other)
     expect(look.page.get_by_role("status")).to_contain_text("active controller: none")
-    look.sees("No active controller")
+    look.sees(r"No active controller confirms this page.*Brokers\s+4.*Recent changes.*created")
     look.cluster.restart(other)
     expect(look.page.get_by_role("status")).to_contain_text(re.compile(r"active controller: \d"))
+    expect(look.page.locator(".notice")).to_have_count(0)
+    look.ignore("status of 503")
 
 
 def a_stopped_node_says_that_the_page_is_old(look: Look) -> None:
@@ -430,6 +435,9 @@ LOOKS: list[Callable[[Look], None]] = [
     a_wrong_address_is_no_empty_page,
     time_travel,
     one_change_has_before_and_after,
+    searches.changes_name_the_command_that_undoes_them,
+    searches.settings_and_authors_are_found_as_they_are_shown,
+    searches.users_are_found_with_and_without_their_type,
     all_settings_can_be_searched,
     values_of_brokers_are_reported_or_called_their_default,
     sizes_are_reported_or_called_unknown,
@@ -447,7 +455,12 @@ LOOKS: list[Callable[[Look], None]] = [
     a_decommission_shows_its_moves,
     a_demotion_is_no_cause_and_no_skew,
     usability.names_of_topics_wrap_last,
+    usability.long_names_break_no_short_words,
     older_changes_leave_none_out,
+    long_lists.pages_neither_skip_nor_repeat_rows,
+    long_lists.the_next_page_is_near_for_a_keyboard,
+    long_lists.exports_and_differences_are_complete,
+    long_lists.all_deletions_that_can_be_undone_are_named,
     usability.long_lists_keep_page_order_and_position,
     reading_position.position_survives_timers_that_fire_during_back,
     reading_position.position_is_saved_without_a_pause_after_scrolling,
@@ -455,8 +468,13 @@ LOOKS: list[Callable[[Look], None]] = [
     reading_position.scrolling_ends_the_wait_for_a_slow_list,
     seven_tabs_live_beside_each_other,
     a_failed_request_ends_the_last_health,
+    freshness.a_failed_request_is_named_and_repeated,
+    freshness.a_screen_of_an_earlier_visit_is_marked,
+    freshness.a_node_that_hangs_is_not_healthy,
+    freshness.a_plan_names_the_brokers_that_it_leaves_out_and_follows_new_ones,
     a_controller_that_dies_is_a_problem,
     a_stopped_node_says_that_the_page_is_old,
+    secured.a_secured_cluster_with_a_stock_broker_is_shown_with_and_without_a_leader,
 ]
 
 

@@ -116,12 +116,13 @@ def large_cluster(browser: Browser, cluster: ConsoleCluster, topics: int) -> Non
     first_screen(browser, cluster, size, SCREEN_RUNS)
     print(f"\n| {size} | first time | median of {SCREEN_RUNS} |\n| --- | --- | --- |")
     page = open_page(browser)
+    last_page = cluster.get(f"/v1/partitions?topic=topic-{topics - 1:05}&limit=1")["next"]
     healthy = {
         "Topics": "#/topics",
         "Topics, search": "#/topics?q=99",
         "Topics, sorted by state": "#/topics?sort=state&order=desc",
         "the oldest topic with its history": "#/topics/topic-00000",
-        "Partitions, last page": f"#/partitions?page={topics}",
+        "Partitions, last page": f"#/partitions?start={last_page}",
         "Partitions, all replicas in one rack": "#/partitions?state=one_rack",
         "Brokers": "#/brokers",
         "a broker": "#/brokers/101",

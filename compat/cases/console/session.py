@@ -1,10 +1,14 @@
 """A page of the console under test. Script errors, policy violations, writes and requests to other sites are noted."""
 
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from urllib.parse import quote
 
-from browser import show
-from cluster import ConsoleCluster
+from browser import show, wait_until_complete
+from cluster import CONTROLLERS, ConsoleCluster
 from playwright.sync_api import Browser, Locator, Page, expect
 
 TIMEOUT_MS = 20_000
@@ -33,6 +37,24 @@ class Look:
         page.goto(self.cluster.root())
         expect(page.get_by_role("status")).to_contain_text("active controller")
         return page
+
+    @contextmanager
+    def new_cluster(self) -> Iterator[Look]:
+        """A page of an empty cluster with one controller."""
+        with TemporaryDirectory() as folder, ConsoleCluster(Path(folder), CONTROLLERS[:1]) as cluster:
+            other = Look(self.browser, cluster)
+            try:
+                yield other
+            finally:
+                self.wrong.extend(other.wrong)
+                other.page.context.close()
+
+    def wait_until_complete(self) -> None:
+        wait_until_complete(self.page)
+
+    def turn_page(self, button: str) -> None:
+        self.page.get_by_role("button", name=button, exact=True).last.click()
+        self.wait_until_complete()
 
     def go(self, screen: str, query: str = "") -> None:
         show(self.page, f"{self.cluster.root()}{query}#/{screen}")

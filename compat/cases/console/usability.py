@@ -2,7 +2,7 @@
 
 import re
 
-from browser import NARROW, show
+from browser import NARROW, WIDE, show
 from cluster import SCREENS, compat
 from confluent_kafka.admin import ResourceType
 from playwright.sync_api import Page, Route, expect
@@ -13,6 +13,22 @@ FIRST_SCREEN_BYTES_MAX = 150_000
 #: The page, its style, its script and its icon.
 FIRST_SCREEN_FILES_MAX = 4
 AXE = compat.parent / "target/compat/node/node_modules/axe-core/axe.min.js"
+#: JavaScript: the short words in tables that take several lines.
+BROKEN_WORDS = """() => {
+    const words = [];
+    const texts = document.createTreeWalker(document.querySelector("main"), NodeFilter.SHOW_TEXT);
+    while (texts.nextNode()) {
+        const text = texts.currentNode;
+        if (!text.parentElement.closest("td") || text.parentElement.closest(".settings")) continue;
+        for (const word of text.data.matchAll(/[\\w.]+/g)) {
+            const range = new Range();
+            range.setStart(text, word.index);
+            range.setEnd(text, word.index + word[0].length);
+            if (word[0].length < 12 && range.getClientRects().length > 1) words.push(word[0]);
+        }
+    }
+    return words;
+}"""
 
 
 def first_screen_is_small(look: Look) -> None:
@@ -55,11 +71,13 @@ def back_and_reload_keep_every_screen(look: Look) -> None:
 def long_lists_keep_page_order_and_position(look: Look) -> None:
     """Needs the 230 topics `many-N`."""
     look.go("topics?q=many&sort=name&order=desc")
-    look.page.get_by_role("button", name="Last", exact=True).click()
-    look.sees(r"many-0\b.*201–230 of 230 topics")
-    expect(look.page.get_by_role("button", name="Next", exact=True)).to_be_disabled()
-    look.page.get_by_role("button", name="Previous", exact=True).click()
-    look.sees("101–200 of 230 topics")
+    look.sees("Page 1: 100 of 230 topics")
+    look.turn_page("Next")
+    look.turn_page("Next")
+    look.sees(r"many-0\b.*Page 3: 30 topics")
+    expect(look.page.get_by_role("button", name="Next", exact=True).first).to_be_disabled()
+    look.turn_page("Previous")
+    look.sees("Page 2: 100 topics, and 30 on later pages")
     link = look.main().get_by_role("table").get_by_role("link").nth(70)
     name = link.inner_text()
     link.scroll_into_view_if_needed()
@@ -68,7 +86,7 @@ def long_lists_keep_page_order_and_position(look: Look) -> None:
     expect(look.page.get_by_role("heading", level=1)).to_have_text(name)
     for come_back in (look.page.go_back, look.page.reload):
         come_back()
-        look.sees("101–200 of 230 topics")
+        look.sees("Page 2: 100 topics")
         expect(link).to_have_text(name)
         expect(link).to_be_in_viewport()
 
@@ -136,6 +154,25 @@ def names_of_topics_wrap_last(look: Look) -> None:
     page.context.close()
     look.cluster.delete(name)
     look.cluster.delete(longest_name)
+
+
+def long_names_break_no_short_words(look: Look) -> None:
+    name = "x" * 200
+    with look.new_cluster() as it:
+        it.cluster.start_live_broker(1, {}, {})
+        it.cluster.start_live_broker(2)
+        it.cluster.create([name, "orders.v1"], [[1]])
+        it.cluster.allow(f"User:{name}", name)
+        it.cluster.request("/v1/policy", f"old.topics={name}\nold.replication.factor=2..\n".encode(), "PUT")
+        it.cluster.decommission(1)
+        for screen in ("moves/plan?decommission=1", "moves", "policy", "access", "topics", "partitions", ""):
+            it.go(screen)
+            it.sees(name)
+            for width in (WIDE, NARROW):
+                it.page.set_viewport_size(width)
+                assert it.page.evaluate("document.documentElement.scrollWidth <= innerWidth"), f"{screen} is wider than {width}"
+                broken_words = it.page.evaluate(BROKEN_WORDS)
+                assert not broken_words, f"{screen} breaks {broken_words} at {width}"
 
 
 def all_screens_work_under_a_path_prefix(look: Look) -> None:

@@ -15,6 +15,11 @@ import { enterHistoryEntry, keepReadingPosition } from "./reading_position.js";
 
 export const address = observable(read());
 
+/** The parameters with the cursors of lists begin with this. */
+const CURSOR_PREFIX = "start";
+/** The cursors of these screens name offsets, so they do not fit another moment. */
+const HISTORY_SCREENS = ["changes", "difference"];
+
 /** @param {string} text */
 function decoded(text) {
   try {
@@ -58,7 +63,8 @@ export function link(screen, name = "", query = {}) {
 
 /**
  * Shows another moment, or the same screen with other filters.
- * @param {{ at?: number | null, mark?: number | null, query?: URLSearchParams, hash?: string }} changes
+ * @param {{ at?: number | null, mark?: number | null, query?: URLSearchParams, hash?: string,
+ *   trails?: Record<string, string[]> }} changes  trails: as `pageTrail` returns them, by list
  * @param {boolean} [isTyping]  it takes no step in the browser's history
  */
 export function go(changes, isTyping = false) {
@@ -66,26 +72,62 @@ export function go(changes, isTyping = false) {
   const moments = new URLSearchParams();
   if (at !== null) moments.set("at", iso(at));
   if (mark !== null) moments.set("mark", iso(mark));
-  const hash = changes.hash ?? link(screen, name, Object.fromEntries(query));
+  const isOtherMoment = at !== address.now.at || mark !== address.now.mark;
+  const kept = isOtherMoment && HISTORY_SCREENS.includes(screen) ? withoutCursors(query) : query;
+  const hash = changes.hash ?? link(screen, name, Object.fromEntries(kept));
   const url = `${location.pathname}${moments.size > 0 ? `?${moments}` : ""}${hash}`;
   if (isTyping) history.replaceState(history.state, "", url);
-  else history.pushState(null, "", url);
+  else history.pushState({ trails: { ...history.state?.trails, ...changes.trails } }, "", url);
   showAddress();
 }
 
 /**
- * Changes filters of this screen. An empty value removes one; the list begins at its first page again.
+ * Changes filters of this screen. An empty value removes one; each list begins at its first page again.
  * @param {Record<string, string>} changes
  * @param {boolean} [isTyping]
  */
 export function filter(changes, isTyping = false) {
-  const query = new URLSearchParams(address.now.query);
-  query.delete("page");
+  const query = withoutCursors(address.now.query);
   for (const [key, value] of Object.entries(changes)) {
     if (value === "") query.delete(key);
     else query.set(key, value);
   }
   go({ query }, isTyping);
+}
+
+/** @param {URLSearchParams} query */
+export const withoutCursors = (query) =>
+  new URLSearchParams([...query].filter(([key]) => !key.startsWith(CURSOR_PREFIX)));
+
+/**
+ * The parameter with the cursor of a list.
+ * @param {string} list  tells several lists of a screen apart; empty: the main one
+ */
+export const cursorKey = (list) => `${CURSOR_PREFIX}${list && `-${list}`}`;
+
+/**
+ * The cursors of the pages that have led to the present one, and its own. They are in the entry of the browser's history, so
+ * a link to a later page has only the last one.
+ * @param {string} list
+ * @returns {string[]}
+ */
+export function pageTrail(list) {
+  const cursor = address.now.query.get(cursorKey(list)) ?? "";
+  const trail = history.state?.trails?.[list];
+  return trail?.at(-1) === cursor ? trail : [cursor];
+}
+
+/**
+ * Shows the page at the end of this trail.
+ * @param {string} list
+ * @param {string[]} trail
+ */
+export function turnPage(list, trail) {
+  const query = new URLSearchParams(address.now.query);
+  const cursor = trail.at(-1);
+  if (cursor) query.set(cursorKey(list), cursor);
+  else query.delete(cursorKey(list));
+  go({ query, trails: { [list]: trail } });
 }
 
 /** Follows links and the Back button. */

@@ -2,24 +2,12 @@
 
 import { address, link } from "./address.js";
 import { RecentChanges } from "./changes_list.js";
-import { exactly, hostAndPort, many, number, roughly, when } from "./format.js";
+import { exactly, hostAndPort, number, roughly, when } from "./format.js";
 import { Maintenance } from "./maintenance.js";
 import { Problems } from "./overview.js";
+import { PagedTable } from "./paging.js";
 import { BrokerPartitions } from "./partitions.js";
-import {
-  Answer,
-  BrokerLink,
-  Chips,
-  Command,
-  Csv,
-  Field,
-  Heading,
-  State,
-  sorted,
-  Table,
-  Tabs,
-  unbroken,
-} from "./parts.js";
+import { Answer, BrokerLink, Chips, Command, Field, Heading, State, Tabs, unbroken } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 import { Settings } from "./settings.js";
 import { Disks, diskUsed, SizeSources, sizeOrUnknown, usedPercent, useSizes } from "./sizes.js";
@@ -100,6 +88,17 @@ const outOfSync = ({ id, out_of_sync_count: count }) =>
 /** @param {any} broker */
 const addresses = (broker) => broker.endpoints.map(hostAndPort).join(", ");
 
+/**
+ * Whether the search finds a broker. A number must be its whole id, rack or port, since every address has most digits.
+ * @param {any} broker
+ * @param {string} text  in lowercase
+ */
+function isFound(broker, text) {
+  const ports = broker.endpoints.map((/** @type {any} */ it) => it.port);
+  if (/^\d+$/.test(text)) return [broker.id, broker.rack, ...ports].map(String).includes(text);
+  return [broker.rack ?? "", addresses(broker)].some((it) => it.toLowerCase().includes(text));
+}
+
 export function Brokers() {
   const { query } = useAddress();
   const read = useRead("/v1/brokers");
@@ -165,17 +164,18 @@ export function Brokers() {
         { label: "Log directories", isNumber: true, isWide: true, cell: (row) => row.log_dirs.length },
       ];
       const rows = it.brokers.filter(
-        (/** @type {any} */ row) =>
-          `${row.id} ${row.rack ?? ""} ${addresses(row)}`.toLowerCase().includes(words) &&
-          (!wanted || row.fenced === (wanted === "down")),
+        (/** @type {any} */ row) => isFound(row, words) && (!wanted || row.fenced === (wanted === "down")),
       );
       if (rows.length === 0) {
         return html`<p class="none">${it.brokers.length === 0 ? html`There are no brokers yet. The <a href=${link("")}>overview</a> shows how to add the first one.` : "No brokers match."}</p>`;
       }
+      const idOf = (/** @type {any} */ row) => row.id;
+      const note =
+        up.length > 1 &&
+        html`<span class="note">Skew is the difference from the average of the brokers that are up. ${remedy}</span>`;
       return html`
-        <${Table} label="Brokers" columns=${columns} rows=${sorted(rows, columns, query)} keyOf=${(/** @type {any} */ row) => row.id} />
-        <p class="pages">${many(rows.length, "broker")}${up.length > 1 && html` <span class="note">Skew is the difference from the average of the brokers that are up. ${remedy}</span>`}
-          <${Csv} path="/v1/brokers" at=${address.now.at} /></p>
+        <${PagedTable} label="Brokers" columns=${columns} rows=${rows} keyOf=${idOf} order=${idOf} what="broker" note=${note}
+          csv=${rows.length < it.brokers.length ? `/v1/brokers?ids=${rows.map(idOf)}` : "/v1/brokers"} />
         <${SizeSources} read=${disks} />`;
     }}<//>
     <h2>Broker events</h2>
@@ -185,9 +185,14 @@ export function Brokers() {
 /** @param {{ id: string }} props */
 export function Broker({ id }) {
   const read = useRead("/v1/brokers");
-  const it = read.data?.brokers.find((/** @type {any} */ broker) => String(broker.id) === id);
+  const find = (/** @type {any} */ list) => list?.brokers.find((/** @type {any} */ broker) => String(broker.id) === id);
+  const it = find(read.data);
   const { faultsOf, health } = useFaults();
   const faults = faultsOf(id);
+  // A problem lists only its first objects.
+  const isOwn = (/** @type {any} */ { name, object_type: kind, objects }) =>
+    name === "fenced_brokers" ? it?.fenced : kind === "broker" && objects.includes(id);
+  const problems = health?.problems.filter(isOwn) ?? [];
   const history = html`<${RecentChanges} query=${{ action: "broker", key: id }} limit=${50} none="This node's log has no events of this broker." />`;
   const settings = html`
     <${Settings} route=${`/v1/brokers/${id}/configs`} own="DYNAMIC_BROKER_CONFIG" />
@@ -199,10 +204,11 @@ export function Broker({ id }) {
       html`<span><${BrokerState} broker=${it} faults=${faults} /></span>
       <span class="actions"><a href=${link("moves", "plan", { decommission: id })}>Show the plan for removing it</a></span>`
     }<//>
-    ${faults.length > 0 && html`<${Problems} problems=${faults} health=${health} />`}
-    <${Answer} read=${read}>${() => {
+    ${problems.length > 0 && html`<${Problems} problems=${problems} health=${health} />`}
+    <${Answer} read=${read}>${(/** @type {any} */ list) => {
+      const it = find(list);
       if (it === undefined) {
-        return html`<p class="band" role="alert">Broker ${id} is not registered.</p><h2>History</h2>${history}`;
+        return html`<p class="band" role="alert">Broker ${id} is not registered.</p>${/^\d+$/.test(id) && html`<h2>History</h2>${history}`}`;
       }
       return html`
         <dl class="facts">
@@ -215,7 +221,7 @@ export function Broker({ id }) {
           <div><dt>Broker epoch</dt><dd>${it.epoch}</dd></div>
         </dl>
         <${Disks} id=${it.id} />
-        <${Maintenance} broker=${it} brokers=${read.data.brokers} />
+        <${Maintenance} broker=${it} brokers=${list.brokers} />
         <${Tabs} tabs=${[["", "Partitions", html`<${BrokerPartitions} id=${id} />`], ["settings", "Settings", settings], ["history", "History", history]]} />`;
     }}<//>`;
 }

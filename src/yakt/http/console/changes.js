@@ -1,17 +1,16 @@
 // Who changed what, found by kind, user, topic and time, as far back as this node's log reaches.
 
 import { filter, go, link } from "./address.js";
-import { Changes, ChangeText, reason, Summary, useAudit } from "./changes_list.js";
-import { exactly, number, tool, who } from "./format.js";
-import { Answer, Chips, Csv, Field } from "./parts.js";
-import { html, useAddress, useRead } from "./request.js";
+import { Changes, canBeUndone, reason, useAudit, What } from "./changes_list.js";
+import { Differences, useDifferences } from "./difference.js";
+import { exactly, tool, who } from "./format.js";
+import { Pages, useCursor } from "./paging.js";
+import { Answer, Chips, Field } from "./parts.js";
+import { html, useAddress } from "./request.js";
 import { useTypedTime } from "./time_field.js";
+import { Undo } from "./undo.js";
 
 const ENTRIES = 200;
-/** So many differences of one change are shown. */
-const DIFFERENCES = 200;
-/** The leader of an offline partition in a difference. */
-const NO_LEADER = "no broker";
 
 /** Kinds of changes, by the actions that belong to them. */
 const KINDS = /** @type {const} */ ([
@@ -45,7 +44,7 @@ function useFilters(query) {
     if (value) asked.set(name === "action" && value === "people" ? "by" : name, value);
   }
   const [user, topic] = [query.get("user"), query.get("topic")];
-  if (user) asked.set("principal", pattern(user));
+  if (user) asked.set("author", pattern(user));
   if (topic) asked.set("topic", pattern(topic));
   const [from, to] = [useTypedTime(query.get("from")), useTypedTime(query.get("to"))];
   if (from.value) asked.set("from", from.value);
@@ -56,8 +55,7 @@ function useFilters(query) {
 export function AllChanges() {
   const { query } = useAddress();
   const { asked, wrong, isRead } = useFilters(query);
-  const older = query.get("before");
-  const list = `/v1/audit?${asked}`;
+  const older = useCursor();
   const part = new URLSearchParams(asked);
   part.set("limit", String(ENTRIES));
   if (older) part.set("to", older);
@@ -76,92 +74,63 @@ export function AllChanges() {
         onChange=${(/** @type {any} */ event) => filter({ routine: event.target.checked ? "true" : "" })} /> Include ISR changes</label>
     </form>
     ${wrong !== "" && html`<p class="band" role="alert">${wrong}</p>`}
+    <${Undo} about="How to undo changes of settings, ACLs, quotas and users" offset="OFFSET">
+      <p class="note">Each such change below names its offset. <code>--at</code> also takes a time with its zone, such as${" "}
+        <code>2026-12-21T10:00:00+01:00</code>.</p>
+    <//>
     <${Answer} read=${read}>${(/** @type {any} */ it) => html`
-      <${Changes} entries=${it.entries} isOfBrokers=${asked.get("action") === "broker"} none=${it.next === null ? "No changes match these filters." : "No matching changes in this part of the log."} />
-      <p class="pages">
-        ${older && html`<button type="button" onClick=${() => filter({ before: "" })}>Newest changes</button>`}
-        ${it.next !== null && html`<button type="button" onClick=${() => showOlder(it.next)}>Older changes</button>`}
-        <${Csv} path=${list} />
-      </p>
+      <${Pages} page=${{ count: it.entries.length, next: it.next === null ? null : String(it.next) }} what="change"
+        csv=${`/v1/audit?before=true&${asked}`} none=${html`<p class="none">No changes match these filters.</p>`}>
+        <${Changes} entries=${it.entries} filters=${asked} />
+      <//>
     `}<//>`;
 }
 
-/** @param {number} next */
-function showOlder(next) {
-  filter({ before: String(next) });
-  scrollTo(0, 0);
-}
-
 /**
- * One change: who, when, by what tool, and the state before and after.
+ * One change: who, when, by what tool, and the state before and after. The address can name one of its objects.
  * @param {{ offset: string }} props
  */
 export function OneChange({ offset }) {
+  const { query } = useAddress();
   const first = Number(offset);
   const isNumber = Number.isSafeInteger(first) && first >= 0;
-  const found = useRead(isNumber ? `/v1/audit?to=${first + 1}&fold=true&limit=1&routine=true` : null, true);
-  const entry = found.data?.entries.find((/** @type {any} */ it) => it.offset === first);
-  const began = entry?.began ?? entry;
-  const range = entry && `from=${began.offset}&to=${first + entry.records}`;
-  // The ISR changes of a large event would hide its other effects.
-  const difference = useRead(entry ? `/v1/diff?${range}&routine=${began === entry}&limit=${DIFFERENCES}` : null, true);
-  if (!isNumber || (found.data !== null && entry === undefined)) {
-    return html`<h1>Change at offset ${offset}</h1><p class="band" role="alert">There is no change at this offset. <a href=${link("changes")}>All changes</a></p>`;
-  }
-  const last = first + entry?.records - 1;
-  const [change] = entry?.changes ?? [];
-  const withOldValues = difference.data?.changes.find(
-    (/** @type {any} */ it) =>
-      it.action === change?.action &&
-      it.key === change?.key &&
-      Object.keys(change.values).every((name) => name in it.values),
-  );
+  const part = Object.fromEntries([...query].filter(([name]) => name === "topic" || name === "key"));
+  const object = part.topic ?? part.key;
+  // A search for an object must not go on to older entries. Without one, an event can begin in them.
+  const range = { to: String(first + 1), ...(object !== undefined && { from: String(first) }) };
+  const read = useAudit(isNumber ? new URLSearchParams({ ...part, ...range, limit: "1", routine: "true" }) : null);
+  const missing = html`<p class="band" role="alert">There is no change at this offset. <a href=${link("changes")}>All changes</a></p>`;
+  const details = (/** @type {any} */ { entries }) => {
+    const entry = entries.find((/** @type {any} */ it) => it.offset === first);
+    return entry === undefined ? missing : html`<${ChangeDetails} entry=${entry} part=${part} />`;
+  };
   return html`
     <h1>Change at offset ${offset}</h1>
-    <${Answer} read=${found}>${() => html`
-      <p class="sentence">${entry.summary === null ? html`<${ChangeText} change=${withOldValues ?? change} />` : html`<${Summary} text=${entry.summary} changes=${entry.changes} />`}</p>
-      <dl class="facts">
-        <div><dt>Time</dt><dd>${exactly(entry.time)}</dd></div>
-        <div><dt>By</dt><dd>${who(entry)}</dd></div>
-        <div><dt>Client</dt><dd>${tool(entry) || "–"}</dd></div>
-        <div><dt>${entry.because === null ? "API" : "Reason"}</dt><dd>${reason(entry) ?? entry.api ?? "–"}</dd></div>
-        <div><dt>${began.offset < last ? "Offsets" : "Offset"}</dt><dd>${began.offset}${began.offset < last && `–${last}`}</dd></div>
-        <div><dt>Epoch</dt><dd>${entry.epoch}</dd></div>
-      </dl>
-      <p class="pages"><button type="button" onClick=${() => go({ at: began.time - 1, hash: link("") })}>Show the state before</button>
-        <button type="button" onClick=${() => go({ at: entry.time, hash: link("") })}>Show the state after</button></p>
-      <h2>Before and after</h2>
-      <${Answer} read=${difference}>${(/** @type {any} */ it) => html`<${Differences} changes=${it.changes} more=${it.more} />`}<//>
-    `}<//>`;
+    ${object !== undefined && html`<p class="note">This page shows what the request did to ${object}. <a href=${link("changes", offset)}>Show the whole request</a></p>`}
+    ${isNumber ? html`<${Answer} read=${read}>${details}<//>` : missing}`;
 }
 
-/**
- * Whether partitions lost their leader.
- * @param {import("./changes_list.js").Change} change  of a difference
- */
-export const isOutage = ({ action, values }) =>
-  action === "partition.leader" && Object.values(values).includes(NO_LEADER);
-
-/** @param {import("./changes_list.js").Change} change  of a difference */
-const isPartlyOffline = (change) => isOutage(change) && Object.values(change.values).some((it) => it !== NO_LEADER);
-
-/** @param {{ changes: any[], more: number }} props */
-export function Differences({ changes, more }) {
-  if (changes.length === 0) return html`<p class="none">No differences.</p>`;
-  const outagesFirst = changes.toSorted((a, b) => Number(isOutage(b)) - Number(isOutage(a)));
+/** @param {{ entry: import("./changes_list.js").Entry, part: Record<string, string> }} props  part: the filter for one object */
+function ChangeDetails({ entry, part }) {
+  const began = entry.began ?? entry;
+  const end = entry.offset + entry.records;
+  // The ISR changes of a large event would hide its other effects.
+  const filters = { ...part, routine: String(began === entry) };
+  const differences = useDifferences(String(began.offset), String(end), filters);
+  const hasSeveral = began.offset < end - 1;
   return html`
-    <ul class="differences">${outagesFirst.map(
-      (change) => html`
-      <li key=${`${change.action} ${change.key} ${change.text}`} class=${isOutage(change) ? "outage" : sign(change.action)}><${ChangeText} change=${change} />${isPartlyOffline(change) && "; some are offline"}</li>`,
-    )}</ul>
-    ${more > 0 && html`<p>And ${number(more)} more.</p>`}`;
-}
-
-/** @param {string} action */
-function sign(action) {
-  if (action === "broker.fence") return "fenced";
-  const verb = action.split(".")[1] ?? "";
-  if (["create", "add", "register"].includes(verb)) return "added";
-  if (["delete", "remove"].includes(verb)) return "gone";
-  return "changed";
+    <p class="sentence"><${What} entry=${entry} hasUndo=${false} /></p>
+    <dl class="facts">
+      <div><dt>Time</dt><dd>${exactly(entry.time)}</dd></div>
+      <div><dt>By</dt><dd>${who(entry)}</dd></div>
+      <div><dt>Client</dt><dd>${tool(entry) || "–"}</dd></div>
+      <div><dt>${entry.because === null ? "API" : "Reason"}</dt><dd>${reason(entry) ?? entry.api ?? "–"}</dd></div>
+      <div><dt>${hasSeveral ? "Offsets" : "Offset"}</dt><dd>${began.offset}${hasSeveral && `–${end - 1}`}</dd></div>
+      <div><dt>Epoch</dt><dd>${entry.epoch}</dd></div>
+    </dl>
+    <p class="pages"><button type="button" onClick=${() => go({ at: began.time - 1, hash: link("") })}>Show the state before</button>
+      <button type="button" onClick=${() => go({ at: entry.time, hash: link("") })}>Show the state after</button></p>
+    ${entry.changes.some(canBeUndone) && html`<${Undo} about="How to undo it" offset=${began.offset} />`}
+    <h2>Before and after</h2>
+    <${Differences} ...${differences} />`;
 }

@@ -2,8 +2,9 @@
 
 import { link } from "./address.js";
 import { exactly, number, setting, tool, when, who } from "./format.js";
-import { BrokerLink, TopicLink } from "./parts.js";
+import { Answer, BrokerLink, TopicLink } from "./parts.js";
 import { html, useRead } from "./request.js";
+import { UndoCommand } from "./undo.js";
 import { useState } from "./vendor/hooks.js";
 
 /** So many things that one request did are shown at first. */
@@ -32,6 +33,7 @@ const NO_REASON = "periodic task of the controller";
  * @property {string | null} because
  * @property {string | null} summary
  * @property {number} records
+ * @property {number} epoch
  * @property {{ offset: number, time: number }} [began]  the first batch, if the event took several
  * @property {Change[]} changes
  * @property {number} more
@@ -59,12 +61,20 @@ const hasValues = (change) =>
 const hasOldValues = (change) => isSetting(change) || ["partition.move", "quorum.voters"].includes(change.action);
 
 /**
+ * Whether `yakt restore --at` undoes it.
+ * @param {Change} change
+ */
+export const canBeUndone = (change) => hasValues(change) || /^(acl|credential)\./.test(change.action);
+
+/**
  * Reads a part of the audit trail, with one entry for each event. Old values take longer, so they are added when they are
  * there. They never change, so they are requested once.
  * @param {URLSearchParams | null} query  null: nothing is read
  */
 export function useAudit(query) {
-  const plain = useRead(query && `/v1/audit?fold=true&${query}`);
+  // What lies before an offset does not change, unless the start is a time that moves on.
+  const isFinal = /^\d+$/.test(query?.get("to") ?? "") && /^\d*$/.test(query?.get("from") ?? "");
+  const plain = useRead(query && `/v1/audit?fold=true&${query}`, { isFinal });
   const entries = /** @type {Entry[]} */ (plain.data?.entries ?? []);
   const offsets = entries.filter((entry) => entry.changes.some(hasOldValues)).map((entry) => entry.offset);
   const range = { from: String(Math.min(...offsets)), to: String(Math.max(...offsets) + 1) };
@@ -74,28 +84,47 @@ export function useAudit(query) {
     fold: "true",
     before: "true",
   });
-  const full = useRead(offsets.length > 0 && !plain.isOld ? `/v1/audit?${withValues}` : null, true);
-  if (plain.data === null || full.data === null) return plain;
+  const full = useRead(offsets.length > 0 ? `/v1/audit?${withValues}` : null, { isFinal: true });
+  // The old values of an offset never change, so those of an earlier range are right, too.
+  const withOldValues = full.data ?? full.earlier;
+  if (plain.data === null || withOldValues === null) return plain;
   const id = (/** @type {Entry} */ entry) => `${entry.offset} ${entry.changes.map((it) => it.key)}`;
   /** @type {Map<string, Entry>} */
-  const known = new Map(full.data.entries.map((/** @type {Entry} */ entry) => [id(entry), entry]));
-  return { ...plain, data: { ...plain.data, entries: entries.map((entry) => known.get(id(entry)) ?? entry) } };
+  const known = new Map(withOldValues.entries.map((/** @type {Entry} */ entry) => [id(entry), entry]));
+  const warnings = new Set([plain.data, full.data].flatMap((it) => it?.query_warnings ?? []));
+  const data = {
+    ...plain.data,
+    entries: entries.map((entry) => known.get(id(entry)) ?? entry),
+    query_warnings: [...warnings],
+  };
+  return { ...plain, data };
 }
 
 /**
- * @param {{ entries: Entry[], none: string, isOfBrokers?: boolean }} props  isOfBrokers: the entries lack the batches that
- *   change partitions alone, so the numbers in a summary would be too small
+ * The page of an entry. If a filter has found one object in a request, the page is about that object.
+ * @param {Entry} entry
+ * @param {URLSearchParams} filters  of the list
  */
-export function Changes({ entries, none, isOfBrokers = false }) {
-  if (entries.length === 0) return html`<p class="none">${none}</p>`;
+function entryLink({ offset, changes }, filters) {
+  const [{ topic = null, key = "" } = {}] = changes;
+  const isOfOneObject = changes.every((it) => (topic === null ? it.key === key : it.topic === topic));
+  const isNarrowed =
+    isOfOneObject && filters.get("action") !== "broker" && ["q", "topic", "key"].some((name) => filters.has(name));
+  return link("changes", String(offset), !isNarrowed ? {} : topic === null ? { key } : { topic });
+}
+
+/** @param {{ entries: Entry[], filters: URLSearchParams }} props  filters: those with which the node has found them */
+export function Changes({ entries, filters }) {
+  // Such entries lack the batches in which nothing matches, so the numbers in a summary would be too small.
+  const isPartial = filters.get("action") === "broker" || filters.has("q");
   return html`
     <ol class="changes">
       ${entries.map(
         (entry) => html`
         <li key=${entry.offset}>
-          <a class="time" href=${link("changes", String(entry.offset))} title=${`${exactly(entry.time)}: show the state before and after`}>
+          <a class="time" href=${entryLink(entry, filters)} title=${`${exactly(entry.time)}: show the state before and after`}>
             <time datetime=${new Date(entry.time).toISOString()}>${when(entry.time)}</time></a>
-          <span class="what ${entry.changes.some((it) => it.action === "broker.fence") ? "fenced" : ""}"><${What} entry=${isOfBrokers ? { ...entry, summary: null } : entry} /></span>
+          <div class="what ${entry.changes.some((it) => it.action === "broker.fence") ? "fenced" : ""}"><${What} entry=${isPartial ? { ...entry, summary: null } : entry} /></div>
           <span class="who">${who(entry)}</span>
           <span class="tool">${tool(entry)}</span>
         </li>`,
@@ -105,10 +134,11 @@ export function Changes({ entries, none, isOfBrokers = false }) {
 
 /**
  * What one request did: the event in one line, or the beginning of a long list.
- * @param {{ entry: Entry }} props
+ * @param {{ entry: Entry, hasUndo?: boolean }} props
  */
-function What({ entry }) {
+export function What({ entry, hasUndo = true }) {
   const [isOpen, open] = useState(false);
+  const [showsUndo, showUndo] = useState(false);
   const { summary, changes } = entry;
   const few = summary === null ? FEW : 0;
   const shown = isOpen ? changes : changes.slice(0, few);
@@ -118,15 +148,17 @@ function What({ entry }) {
     ${summary !== null && html`<${Summary} text=${summary} changes=${changes} />`}
     ${shown.map((change, at) => html`${(at > 0 || summary !== null) && html`<br />`}<${ChangeText} change=${change} />`)}
     ${reason(entry) !== null && html` <span class="why">(${reason(entry)})</span>`}
-    ${rest > 0 && !isOpen && html` <button type="button" class="more" onClick=${() => open(true)}>${label}</button>`}
-    ${rest > 0 && isOpen && html` <a href=${link("changes", String(entry.offset))}>and ${number(rest)} more</a>`}`;
+    ${shown.length < changes.length && html` <button type="button" class="more" onClick=${() => open(true)}>${label}</button>`}
+    ${shown.length === changes.length && rest > 0 && html` <a href=${link("changes", String(entry.offset))}>and ${number(rest)} more</a>`}
+    ${hasUndo && changes.some(canBeUndone) && html` <button type="button" class="more" aria-expanded=${showsUndo} onClick=${() => showUndo(!showsUndo)}>(how to undo)</button>`}
+    ${showsUndo && html`<${UndoCommand} offset=${(entry.began ?? entry).offset} />`}`;
 }
 
 /**
  * An event in one line, with a link to the broker that it began with.
  * @param {{ text: string, changes: Change[] }} props
  */
-export function Summary({ text, changes }) {
+function Summary({ text, changes }) {
   const change = changes.find((it) => text.startsWith(it.text));
   if (change === undefined) return text;
   return html`<${ChangeText} change=${change} />${text.slice(change.text.length)}`;
@@ -174,9 +206,11 @@ function Sentence({ change }) {
 /** @param {{ change: Change }} props */
 function Subject({ change }) {
   if (change.topic !== null) return html`<${TopicLink} name=${change.topic} />`;
-  // `all brokers: log.retention.ms = 7`
-  const end = change.text.indexOf(": ");
-  return end < 0 ? change.key : change.text.slice(0, end);
+  if (change.action.startsWith("quota.")) return change.key;
+  // The key is `broker:101`, or `broker:` for all. The name of a group can have any character.
+  const [kind, ...parts] = change.key.split(":");
+  const name = parts.join(":");
+  return name === "" ? `all ${kind}s` : `${kind} ${name}`;
 }
 
 /** @param {{ change: Change, name: string }} props */
@@ -210,13 +244,14 @@ export function RecentChanges({ query, limit, none }) {
  * The same for a part that was read already.
  * @param {{ read: import("./request.js").Read, query: Record<string, string>, none: string }} props
  */
-export function ListedChanges({ read: { data, problem }, query, none }) {
-  if (data === null) {
-    return problem === null || problem.status === 0
-      ? html`<p class="wait">Loading …</p>`
-      : html`<p class="none">${problem.text}</p>`;
-  }
+export function ListedChanges({ read, query, none }) {
+  if (read.problem?.status === 403) return html`<p class="none">${read.problem.text}</p>`;
   return html`
-    <${Changes} entries=${data.entries} isOfBrokers=${query.action === "broker"} none=${data.next === null ? none : "No matching changes in the newest part of the log."} />
-    ${data.next !== null && html`<p><a href=${link("changes", "", exact(query))}>All changes</a></p>`}`;
+    <${Answer} read=${read}>${(/** @type {any} */ { entries, next }) => html`
+      ${
+        entries.length === 0
+          ? html`<p class="none">${next === null ? none : "No matching changes in the newest part of the log."}</p>`
+          : html`<${Changes} entries=${entries} filters=${new URLSearchParams(query)} />`
+      }
+      ${next !== null && html`<p><a href=${link("changes", "", exact(query))}>All changes</a></p>`}`}<//>`;
 }

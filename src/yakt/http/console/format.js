@@ -29,6 +29,13 @@ export const number = (count) => String(count).replace(/\d+/, (whole) => whole.r
 export const many = (count, what) => `${number(count)} ${count === 1 ? what : `${what.replace(/ty$/, "tie")}s`}`;
 
 /**
+ * The subject of a sentence in the singular: `Broker 1`, `Each of the brokers 1, 2`.
+ * @param {{ broker: number }[]} rows
+ */
+export const eachBroker = (rows) =>
+  `${rows.length === 1 ? "Broker" : "Each of the brokers"} ${rows.map((it) => it.broker).join(", ")}`;
+
+/**
  * `kafka-1:9092`, `[::1]:9092`.
  * @param {{ host: string, port: number }} endpoint
  */
@@ -113,7 +120,8 @@ function size(bytes) {
 }
 
 /**
- * The value of a setting or a quota as people say it: `604800000` of `retention.ms` is `7 days`.
+ * The value of a setting or a quota as people say it: `604800000` of `retention.ms` is `7 days`. The node's search
+ * reads these forms, in `history/change_filter.rs`.
  * @param {string} name
  * @param {string | number | null | undefined} value
  */
@@ -135,7 +143,7 @@ export function setting(name, value) {
 const NODE_APIS = /^(AlterPartition|BrokerHeartbeat|BrokerRegistration|AssignReplicasToDirs|AllocateProducerIds)$/;
 
 /**
- * Who made a change.
+ * Who made a change. The node's filter `author` uses the same names.
  * @param {import("./changes_list.js").Entry} entry
  */
 export function who(entry) {

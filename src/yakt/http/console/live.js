@@ -1,80 +1,137 @@
 // The stream of changes: one for the page, closed while the tab is hidden.
+//
+// It is read with `fetch`, because an `EventSource` hides the heartbeats, and so cannot tell a quiet cluster from a node that
+// hangs. Every screen is read again after a new connection, so the stream needs no cursor.
 
 import { routeUrl } from "./address.js";
 import { observable } from "./observable.js";
 
 /**
  * @typedef {object} Live
- * @property {"on" | "off" | "lost"} state  lost: the node does not answer
- * @property {number} commits  grows when something was committed, at most once a second
- * @property {number | null} since  when the connection was lost, milliseconds since 1970
+ * @property {"off" | "on" | "forbidden" | "logged out" | "lost"} state  forbidden, logged out: the node refuses the stream,
+ *   so screens are read in intervals; lost: the node does not answer
+ * @property {number} commits  grows when screens must be read again, at most once a second
+ * @property {number} since  when the connection was lost, milliseconds since 1970
  * @property {{ node: number, role: string, leader: number | null, epoch: number } | null} quorum
+ * @property {boolean} lacksLeader  the last attempt to confirm the node's state has failed
  */
 
+const STREAM_ROUTE = "/v1/watch?routine=true&fold=true&consistent=false";
 const UPDATE_PAUSE_MS = 1000;
-const CHECK_EVERY_MS = 5000;
-/** A stream that ends is opened again after two seconds, as the node asks for. */
+const RECONNECT_AFTER_MS = 2000;
+const POLL_EVERY_MS = 5000;
+/** A stream also ends when the rights of its user change, so one reconnection is no loss yet. */
 const LOST_AFTER_MS = 4000;
+/** The node sends something every 15 seconds. */
+const SILENCE_MAX_MS = 20_000;
 
-export const live = observable(/** @type {Live} */ ({ state: "off", commits: 0, since: null, quorum: null }));
-/** @type {EventSource | null} */
-let source = null;
-let last = "";
-let isWaiting = false;
-let losing = 0;
+export const live = observable(
+  /** @type {Live} */ ({ state: "off", commits: 0, since: 0, quorum: null, lacksLeader: false }),
+);
+/** Ends the stream when the tab is hidden. */
+let visibility = new AbortController();
+let isUpdateRequested = false;
+let lossTimer = 0;
 
-function committed() {
-  if (isWaiting) return;
-  isWaiting = true;
+/** Lets the screens be read again. */
+export function requestUpdate() {
+  if (isUpdateRequested) return;
+  isUpdateRequested = true;
   setTimeout(() => {
-    isWaiting = false;
+    isUpdateRequested = false;
     live.update({ commits: live.now.commits + 1 });
   }, UPDATE_PAUSE_MS);
 }
 
-function open() {
-  source = new EventSource(routeUrl(`/v1/watch?routine=true&fold=true${last && `&after=${last}`}`));
-  const on = (/** @type {string} */ name, /** @type {(data: any) => void} */ hear) => {
-    source?.addEventListener(name, (event) => {
-      last = event.lastEventId;
-      hear(JSON.parse(event.data));
-    });
-  };
-  const heard = (/** @type {any} */ quorum) => {
-    clearTimeout(losing);
-    losing = 0;
-    live.update({ state: "on", since: null, quorum });
-    committed();
-  };
-  on("hello", heard);
-  on("quorum", heard);
-  on("change", committed);
-  on("reset", committed);
-  source.addEventListener("error", () => {
-    // Without an earlier connection, the user may only lack the permission for the stream.
-    const since = live.now.quorum === null ? null : Date.now();
-    if (losing === 0) losing = setTimeout(() => live.update({ state: "lost", since }), LOST_AFTER_MS);
-  });
+/** @param {Partial<Live>} changes */
+function setConnected(changes) {
+  clearTimeout(lossTimer);
+  lossTimer = 0;
+  live.update(changes);
+  requestUpdate();
 }
 
-function close() {
-  source?.close();
-  source = null;
+/**
+ * @param {number} since
+ * @param {number} delayMs
+ */
+function setLost(since, delayMs) {
+  if (lossTimer === 0) lossTimer = setTimeout(() => live.update({ state: "lost", since }), delayMs);
 }
 
-function attend() {
+/** @param {string} event  its lines */
+function handleEvent(event) {
+  const name = /^event: (\w+)/m.exec(event)?.[1];
+  if (name === "hello" || name === "quorum") {
+    setConnected({ state: "on", quorum: JSON.parse(/^data: (.*)/m.exec(event)?.[1] ?? "{}") });
+  } else if (name !== undefined) {
+    requestUpdate();
+  }
+}
+
+/**
+ * Reads one stream until it ends, fails or stays silent.
+ * @param {AbortSignal} hidden
+ * @returns {Promise<number>}  the pause before the next one
+ */
+async function readStream(hidden) {
+  const silence = new AbortController();
+  let [heardAt, silenceTimer] = [0, 0];
+  const noteContact = () => {
+    heardAt = Date.now();
+    clearTimeout(silenceTimer);
+    silenceTimer = setTimeout(() => silence.abort(), SILENCE_MAX_MS);
+  };
+  let pauseMs = RECONNECT_AFTER_MS;
+  try {
+    noteContact();
+    const signal = AbortSignal.any([hidden, silence.signal]);
+    const response = await fetch(routeUrl(STREAM_ROUTE), { headers: { accept: "text/event-stream" }, signal });
+    if (response.status === 401 || response.status === 403) {
+      setConnected({ state: response.status === 401 ? "logged out" : "forbidden", quorum: null });
+      return POLL_EVERY_MS;
+    }
+    const reader = response.ok ? response.body?.pipeThrough(new TextDecoderStream()).getReader() : undefined;
+    if (reader === undefined) pauseMs = POLL_EVERY_MS;
+    let rest = "";
+    for (let part = await reader?.read(); part?.done === false; part = await reader?.read()) {
+      noteContact();
+      const events = (rest + part.value).split("\n\n");
+      rest = events.pop() ?? "";
+      for (const event of events) {
+        // An overloaded node asks for a longer pause.
+        pauseMs = Number(/^retry: (\d+)/m.exec(event)?.[1] ?? pauseMs);
+        handleEvent(event);
+      }
+    }
+  } catch {
+    // A stream that fails is treated as one that ends.
+  } finally {
+    clearTimeout(silenceTimer);
+  }
+  if (silence.signal.aborted) setLost(heardAt, 0);
+  else if (!hidden.aborted) setLost(Date.now(), LOST_AFTER_MS);
+  return pauseMs;
+}
+
+async function followWhileVisible() {
+  visibility.abort();
   if (document.hidden) {
-    close();
-  } else if (source === null || source.readyState === EventSource.CLOSED) {
-    // A browser gives up for good where the answer is not a stream: for want of a right, or an older node.
-    close();
-    open();
-    committed();
+    if (live.now.state !== "lost") live.update({ state: "off" });
+    return;
+  }
+  visibility = new AbortController();
+  const { signal } = visibility;
+  while (!signal.aborted) {
+    const pauseMs = await readStream(signal);
+    await new Promise((resume) => setTimeout(resume, pauseMs));
   }
 }
 
 export function followChanges() {
-  document.addEventListener("visibilitychange", attend);
-  setInterval(attend, CHECK_EVERY_MS);
-  attend();
+  document.addEventListener("visibilitychange", () => {
+    followWhileVisible();
+    if (!document.hidden) live.update({ commits: live.now.commits + 1 });
+  });
+  followWhileVisible();
 }

@@ -6,15 +6,15 @@ import { Broker, Brokers } from "./brokers.js";
 import { AllChanges, OneChange } from "./changes.js";
 import { Controllers } from "./controllers.js";
 import { Difference } from "./difference.js";
-import { exactly, when } from "./format.js";
+import { exactly } from "./format.js";
 import { Icon, Logo } from "./icons.js";
 import { followChanges } from "./live.js";
 import { Moves } from "./moves.js";
-import { HealthState, Overview } from "./overview.js";
+import { HealthState, Overview, useIsHealthKnown } from "./overview.js";
 import { Partitions } from "./partitions.js";
 import { Plan } from "./plan.js";
 import { Policy } from "./policy.js";
-import { html, useAddress, useLive, useRead } from "./request.js";
+import { html, useAddress, useLive, useNotice, useRead } from "./request.js";
 import { step, TimeBar, toggleMark, useFirstChange } from "./time_bar.js";
 import { Topic } from "./topic.js";
 import { Topics } from "./topics.js";
@@ -40,13 +40,11 @@ function Page() {
   const [showsKeys, showKeys] = useState(false);
   const read = useRead("/v1/cluster");
   // During an outage the node scans all partitions for this, so only the overview asks after each commit.
-  const healthRead = useRead(at === null ? "/v1/health" : null, screen !== "");
+  const health = useRead(at === null ? "/v1/health" : null, { isFinal: screen !== "" });
   const cluster = read.data;
+  // The name is the same at every moment.
+  const { name: clusterName, cluster_id: clusterId } = cluster ?? read.earlier ?? {};
   const first = useFirstChange();
-  const { state, since } = useLive();
-  const isLost = state === "lost" && since !== null;
-  // After a failed request the health is unknown. Only a page that is marked as out of date keeps the last one.
-  const health = healthRead.problem === null || isLost ? healthRead : { ...healthRead, data: null };
   const shown = useRef(`${screen} ${name}`);
   useEffect(() => listenToKeys(() => showKeys((shows) => !shows)), []);
   useEffect(() => {
@@ -55,26 +53,34 @@ function Page() {
     shown.current = `${screen} ${name}`;
   }, [screen, name]);
   const title = name || SCREENS.find(([known]) => known === screen)?.[1] || "";
-  const called = cluster?.name ?? cluster?.cluster_id ?? "";
+  const called = clusterName ?? clusterId ?? "";
   useEffect(() => {
     document.title = [title, called, "YAKt"].filter(Boolean).join(" – ");
   }, [title, called]);
   return html`
     <a class="skip" href="#main" onClick=${focusMain}>Skip to content</a>
     <header>
-      <a class="brand" href="#/"><${Logo} /><span><b>YAKt</b> <span class="cluster" title=${called && `cluster id ${cluster?.cluster_id}`}>${called}</span></span></a>
+      <a class="brand" href="#/"><${Logo} /><span><b>YAKt</b> <span class="cluster" title=${called && `cluster id ${clusterId}`}>${called}</span></span></a>
       <nav aria-label="Screens">${SCREENS.map(
         ([path, label, key]) => html`
         <a key=${path} href=${link(path)} aria-current=${path === screen ? "page" : null} title=${`g ${key}`}><${Icon} name=${label} />${label}</a>`,
       )}</nav>
-      <${Status} health=${health.data} cluster=${cluster} />
+      <${Status} health=${health} cluster=${cluster} />
     </header>
     <${TimeBar} first=${first} />
     <main id="main" tabindex="-1">
-      ${isLost && html`<p class="band bad" role="alert">Connection lost at ${when(since)}: this page is out of date. It reconnects automatically.</p>`}
+      <${Notice} />
       ${showsKeys && html`<${Keys} />`}
-      <div class=${isLost ? "outdated" : ""}><${Beginning} first=${first}><${Screen} cluster=${read} health=${health} /><//></div>
+      <div><${Beginning} first=${first}><${Screen} cluster=${read} health=${health} /><//></div>
     </main>`;
+}
+
+/** Says why the screen is not current, and stays in view. */
+function Notice() {
+  const notice = useNotice();
+  return (
+    notice && html`<p class="notice band ${notice.isOutdated ? "bad" : "attention"}" role="alert">${notice.text}</p>`
+  );
 }
 
 /** @param {{ cluster: import("./request.js").Read, health: import("./request.js").Read }} props */
@@ -122,26 +128,29 @@ function Beginning({ first, children }) {
 
 /**
  * The health of the cluster, the active controller, and whether the page is connected.
- * @param {{ health: any, cluster: any }} props  health null: unknown, or the page shows the past
+ * @param {{ health: import("./request.js").Read, cluster: any }} props
  */
 function Status({ health, cluster }) {
-  const { state, since, quorum } = useLive();
+  const { state, quorum } = useLive();
+  const notice = useNotice();
+  const isKnown = useIsHealthKnown(health);
+  const label =
+    notice !== null && html`<span class="state ${notice.isOutdated ? "bad" : "attention"}">${notice.label}</span>`;
+  if (state === "lost") return html`<p class="status" role="status">${label}</p>`;
   if (state === "off") return html`<p class="status" role="status">connecting …</p>`;
-  if (state === "lost") {
-    const text = since === null ? "not connected" : `connection lost at ${when(since)}`;
-    return html`<p class="status" role="status"><span class="state bad">${text}</span></p>`;
-  }
+  if (state === "logged out")
+    return html`<p class="status" role="status"><span class="state bad">not logged in</span></p>`;
   // The stream names the controllers only to a user who may describe the cluster.
-  if (quorum?.node === undefined) return html`<p class="status" role="status">connected</p>`;
-  const isLed = quorum?.leader !== null;
+  if (quorum?.node === undefined) return html`<p class="status" role="status">${label || "connected"}</p>`;
+  const isLed = quorum.leader !== null;
   // An observer without a leader is cut off, and does not know whether there is one.
-  const isObserver = quorum?.node === -1;
+  const isObserver = quorum.node === -1;
   const unled = isObserver ? "not up to date" : "active controller: none";
   return html`
     <p class="status" role="status">
-      ${isLed && health !== null && html`<a href=${link("")}><${HealthState} health=${health} cluster=${cluster} /></a>`}
-      ${isLed ? html`<span class="wide">active controller: ${quorum?.leader}</span>` : html`<span class="state bad">${unled}</span>`}
-      <span class="wide">${isObserver ? "observer" : `this node: ${quorum?.node}`}</span></p>`;
+      ${isLed && isKnown && html`<a href=${link("")}><${HealthState} health=${health.data} cluster=${cluster} /></a>`}
+      ${isLed ? html`${label}<span class="wide">active controller: ${quorum.leader}</span>` : html`<span class="state bad">${unled}</span>`}
+      <span class="wide">${isObserver ? "observer" : `this node: ${quorum.node}`}</span></p>`;
 }
 
 const Keys = () => html`

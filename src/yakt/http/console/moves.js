@@ -2,13 +2,11 @@
 
 import { link } from "./address.js";
 import { many, number, roughly, when } from "./format.js";
+import { PagedTable, SECTION_ROWS } from "./paging.js";
 import { PartitionTable } from "./partitions.js";
 import { Answer, BrokerLink, Command, State, Table, TopicLink, unbroken } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 import { size } from "./sizes.js";
-
-/** So many partitions are listed. */
-const LISTED_MAX = 200;
 
 /** The level of each state. */
 const LEVELS = /** @type {Record<string, import("./parts.js").Level>} */ ({
@@ -50,7 +48,7 @@ export const BROKERS = [
 ];
 
 /** @type {import("./parts.js").Column[]} */
-export const PARTITIONS = [
+const PARTITIONS = [
   { label: "Topic", isTopic: true, cell: (it) => html`<${TopicLink} name=${it.topic} />` },
   { label: "Partition", isNumber: true, cell: (it) => it.partition },
   { label: "Replicas", cell: (it) => change(it.from.join(", "), it.to.join(", ")) },
@@ -112,8 +110,6 @@ function summary(report) {
 
 /** @param {{ report: any }} props */
 function Progress({ report }) {
-  const rows = report.moves.slice(0, LISTED_MAX);
-  const more = report.partitions_left - rows.length;
   const operations = report.operations.join("; ");
   const band = report.state === "blocked" ? "band bad" : "band";
   const [about, option] = report.state === "paused" ? ["Resume", "--resume"] : ["Pause", "--pause"];
@@ -126,11 +122,17 @@ function Progress({ report }) {
     <${Command} about="Change the throttle" command="yakt moves HOST:PORT --throttle 80MB" />
     <h2>Brokers, now and afterwards</h2>
     <${Table} label="Brokers" columns=${BROKERS} rows=${report.brokers} keyOf=${(/** @type {any} */ it) => it.id} />
-    ${
-      rows.length > 0 &&
-      html`<h2>Planned moves</h2>
-      <${Table} label="Planned moves" columns=${PARTITIONS} rows=${rows}
-        keyOf=${(/** @type {any} */ it) => `${it.topic} ${it.partition} ${it.from}`} />`
-    }
-    ${more > 0 && html`<p class="note">And ${number(more)} more.</p>`}`;
+    <${PlannedMoves} report=${report} isRunning=${true} />`;
+}
+
+/** @param {{ report: any, isRunning: boolean }} props */
+export function PlannedMoves({ report: { moves, partitions_left: count }, isRunning }) {
+  if (moves.length === 0) return null;
+  const note =
+    count > moves.length &&
+    html`<span class="note">The controller lists the first ${number(moves.length)} of ${many(count, "move")}.</span>`;
+  return html`
+    <h2>Planned moves</h2>
+    <${PagedTable} label="Planned moves" columns=${PARTITIONS.filter((it) => isRunning || it.label !== "Left")} rows=${moves}
+      keyOf=${(/** @type {any} */ it) => `${it.topic} ${it.partition} ${it.from}`} what="listed move" list="moves" size=${SECTION_ROWS} note=${note} />`;
 }

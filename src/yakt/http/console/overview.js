@@ -2,11 +2,11 @@
 
 import { link } from "./address.js";
 import { ListedChanges, useAudit } from "./changes_list.js";
+import { RecentDeletions } from "./deleted_topics.js";
 import { hostAndPort, many, number } from "./format.js";
 import { Icon } from "./icons.js";
 import { Answer, BrokerLink, State, TopicLink } from "./parts.js";
-import { html, useAddress, useRead } from "./request.js";
-import { RecentDeletion } from "./topic.js";
+import { html, useAddress, useLive, useRead } from "./request.js";
 
 /** @param {{ cluster: import("./request.js").Read, health: import("./request.js").Read }} props */
 export function Overview({ cluster, health }) {
@@ -14,14 +14,14 @@ export function Overview({ cluster, health }) {
   const it = cluster.data;
   const voters = /** @type {any[] | undefined} */ (useRead("/v1/quorum").data?.voters);
   const changes = useAudit(new URLSearchParams({ limit: "10" }));
+  const isHealthKnown = useIsHealthKnown(health);
   // No part waits for another one, so that all requests are sent together.
   return html`
     <h1>Overview</h1>
-    ${at === null && it !== null && !it.observer && html`<${RecentDeletion} entries=${changes.data?.entries ?? []} />`}
-    ${at === null && html`<${Answer} read=${health}>${(/** @type {any} */ found) => html`<${Health} health=${found} cluster=${it} />`}<//>`}
-    <${Answer} read=${cluster}>${() => html`
+    ${at === null && !it?.observer && html`<${RecentDeletions} />`}
+    ${at === null && html`<${Answer} read=${health}>${(/** @type {any} */ found) => html`<${Health} health=${found} cluster=${it} isKnown=${isHealthKnown} />`}<//>`}
+    <${Answer} read=${cluster}>${(/** @type {any} */ it) => html`
       <${Figures} cluster=${it} voters=${voters?.length} problems=${health.data?.problems ?? []} />
-      ${it.controller === null && at === null && html`<p class="note">Without ${it.observer ? "contact to " : ""}an active controller, these figures are the last known state.</p>`}
       ${it.brokers === 0 && it.controller !== null && at === null && html`<${FirstBroker} cluster=${it.cluster_id} voters=${voters ?? []} />`}
     `}<//>
     ${it?.observer && at === null && html`<${Observer} report=${it.observer} />`}
@@ -107,6 +107,12 @@ const LISTS = /** @type {Record<string, string>} */ ({
 /** @param {string} severity */
 const level = (severity) => (severity === "critical" ? "bad" : "attention");
 
+/**
+ * Whether the page may call the cluster healthy, or count its problems.
+ * @param {import("./request.js").Read} health
+ */
+export const useIsHealthKnown = (health) => useLive().state !== "lost" && health.data !== null && !health.isOutdated;
+
 /** @param {{ health: any, cluster: any }} props  cluster: null while it is unknown */
 export function HealthState({ health: { status, problems }, cluster }) {
   if (problems.length > 0) return html`<${State} is=${level(status)}>${many(problems.length, "problem")}<//>`;
@@ -122,10 +128,10 @@ function causesFirst({ problems, remedies }) {
   return problems.toSorted((a, b) => position(a) - position(b));
 }
 
-/** @param {{ health: any, cluster: any }} props */
-function Health({ health, cluster }) {
+/** @param {{ health: any, cluster: any, isKnown: boolean }} props */
+function Health({ health, cluster, isKnown }) {
   return html`
-    <p class="verdict"><${HealthState} health=${health} cluster=${cluster} /></p>
+    <p class="verdict">${isKnown ? html`<${HealthState} health=${health} cluster=${cluster} />` : html`<${State} is="muted">Health unknown<//>`}</p>
     ${health.problems.length > 0 && html`<${Problems} problems=${causesFirst(health)} health=${health} />`}
     ${health.notes?.map((/** @type {string} */ note) => html`<p class="note">${note}</p>`)}`;
 }

@@ -1,19 +1,8 @@
 // Partitions of all topics, by condition and by broker.
 
 import { ConditionChips, PartitionState } from "./conditions.js";
-import {
-  Answer,
-  BrokerLink,
-  Chips,
-  Field,
-  PAGE_ROWS,
-  Pages,
-  SECTION_ROWS,
-  Table,
-  TopicLink,
-  unbroken,
-  usePage,
-} from "./parts.js";
+import { PAGE_ROWS, Pages, SECTION_ROWS, usePageRoute } from "./paging.js";
+import { Answer, BrokerLink, Chips, Field, Table, TopicLink, unbroken } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 import { sizeOrUnknown, useSizes } from "./sizes.js";
 
@@ -58,7 +47,6 @@ const TOPIC_COLUMN = { label: "Topic", isTopic: true, cell: (it) => html`<${Topi
  */
 export function PartitionTable({ query, none, hasSizes = false }) {
   const { query: filters } = useAddress();
-  const page = usePage();
   const asked = new URLSearchParams(query);
   for (const name of ["state", "role", "broker"]) {
     const value = filters.get(name);
@@ -66,7 +54,7 @@ export function PartitionTable({ query, none, hasSizes = false }) {
       asked.set(name, value);
   }
   const size = Object.keys(query).length === 0 ? PAGE_ROWS : SECTION_ROWS;
-  const route = `/v1/partitions?${asked}&limit=${size}&from=${page * size}`;
+  const route = usePageRoute(`/v1/partitions?${asked}`, size);
   const rows = useRead(route);
   const sizes = useSizes(hasSizes ? `${route}&sizes=true` : null);
   const lacksReplicas = rows.data?.partitions.some(
@@ -78,13 +66,12 @@ export function PartitionTable({ query, none, hasSizes = false }) {
     sizes.data?.partitions.find((/** @type {any} */ it) => it.topic === row.topic && it.partition === row.partition);
   if (hasSizes) shown.push({ label: "Size", isNumber: true, cell: (it) => sizeOrUnknown(sizes, measured(it)?.bytes) });
   return html`
-    <${Answer} read=${rows}>${(/** @type {any} */ it) =>
-      it.total === 0
-        ? html`<p class="none">${none}</p>`
-        : html`
+    <${Answer} read=${rows}>${(/** @type {any} */ it) => html`
+      <${Pages} page=${{ count: it.partitions.length, next: it.next, total: it.total }} what="partition"
+        csv=${`/v1/partitions?${asked}`} none=${html`<p class="none">${none}</p>`}>
         <${Table} label="Partitions" columns=${"topic" in query ? shown : [TOPIC_COLUMN, ...shown]} rows=${it.partitions}
           keyOf=${(/** @type {any} */ row) => `${row.topic}-${row.partition}`} />
-        <${Pages} total=${it.total} size=${size} what="partition" csv=${`/v1/partitions?${asked}`} />`}<//>`;
+      <//>`}<//>`;
 }
 
 /**
@@ -95,8 +82,8 @@ export function PartitionTable({ query, none, hasSizes = false }) {
 export function CountedChips({ query, isShort }) {
   const role = useAddress().query.get("role");
   const filters = new URLSearchParams({ ...query, ...(role && query.broker ? { role } : {}) });
-  const { data, isOld } = useRead(`/v1/partitions?counts=true&limit=1&${filters}`);
-  return html`<${ConditionChips} counted=${isOld ? null : data} isShort=${isShort} />`;
+  const { data } = useRead(`/v1/partitions?counts=true&limit=1&${filters}`);
+  return html`<${ConditionChips} counted=${data} isShort=${isShort} />`;
 }
 
 /** @param {{ cluster: any }} props  the answer of `/v1/cluster`, or null */

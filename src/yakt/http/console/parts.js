@@ -1,32 +1,39 @@
 // Pieces that several screens show: answers, tables and filters.
 
-import { asOf, filter, go, link, routeUrl } from "./address.js";
-import { many, number } from "./format.js";
+import { filter, go, link, withoutCursors } from "./address.js";
+import { useColumnWidths } from "./column_widths.js";
+import { isTemporary } from "./fetch_route.js";
+import { number } from "./format.js";
 import { html, useAddress } from "./request.js";
-import { useTopicColumnWidth } from "./topic_column.js";
 import { useRef } from "./vendor/hooks.js";
-
-/** So many rows of a long list are on a page. */
-export const PAGE_ROWS = 100;
-/** The same for a list above other sections. */
-export const SECTION_ROWS = 25;
-/** The most rows that the node returns at a time. */
-const CSV_ROWS = 10_000;
 
 /** @typedef {"good" | "attention" | "bad" | "muted"} Level */
 
+/** The warnings of the node that the notice of the page stands for. */
+const UNCONFIRMED_WARNING = /may lack (committed )?changes/;
+
 /**
- * A screen's answer, or why there is none.
+ * A screen's answer with the node's warnings, or why there is none. Data that is not current is dimmed.
  * @param {{ read: import("./request.js").Read, children: (data: any) => any }} props
  */
 export function Answer({ read, children }) {
-  const { data, problem, isOld } = read;
+  const { query } = useAddress();
+  const { problem } = read;
+  const data = read.data ?? read.earlier;
+  if (data === null) {
+    if (problem === null) return html`<p class="wait">Loading …</p>`;
+    if (isTemporary(problem)) return html`<p class="none">${problem.text}</p>`;
+    const isLaterPage = withoutCursors(query).size < query.size;
+    return html`<p class="band bad" role="alert">${problem.text}${isLaterPage && html` <button type="button" onClick=${() => filter({})}>First page</button>`}</p>`;
+  }
+  const warnings = /** @type {string[]} */ (data.query_warnings ?? []).filter(
+    (text) => read.data !== null && !(read.isUnconfirmed && UNCONFIRMED_WARNING.test(text)),
+  );
   return html`
-    ${problem !== null && problem.status !== 0 && html`<p class="band bad" role="alert">${problem.text}</p>`}
-    ${data !== null && html`<div class=${isOld ? "old" : ""}>${children(data)}</div>`}
-    ${data === null && problem?.status === 0 && html`<p class="none">${problem.text}</p>`}
-    ${data === null && problem === null && html`<p class="wait">Loading …</p>`}
-  `;
+    <div class=${read.data === null ? "old" : read.isOutdated ? "dimmed" : ""} aria-busy=${read.data === null}>
+      ${children(data)}
+      ${warnings.map((text) => html`<p class="note" key=${text}>${text}</p>`)}
+    </div>`;
 }
 
 /** @param {{ is: Level, children?: any }} props */
@@ -120,7 +127,7 @@ export const Heading = ({ screen, title, children }) => html`
  */
 export function Table({ label, columns, rows, keyOf }) {
   const { query } = useAddress();
-  const table = useTopicColumnWidth(rows);
+  const table = useColumnWidths(rows);
   const [by, isFalling] = [query.get("sort") ?? "", query.get("order") === "desc"];
   const head = (/** @type {Column} */ { label, sort }) => {
     if (sort === undefined) return label;
@@ -184,70 +191,6 @@ export function sorted(rows, columns, query) {
   const sign = query.get("order") === "desc" ? -1 : 1;
   const compare = (/** @type {any} */ a, /** @type {any} */ b) => (a < b ? -1 : a > b ? 1 : 0);
   return rows.toSorted((a, b) => sign * compare(value(a), value(b)));
-}
-
-/**
- * The page of a list that the address names, beginning with 0.
- * @param {string} [name]  of the number in the address
- */
-export function usePage(name = "page") {
-  const { query } = useAddress();
-  return Math.max(0, Math.floor(Number(query.get(name) ?? 1)) - 1 || 0);
-}
-
-/**
- * The way through a long list.
- * @param {{ total: number, what: string, csv?: string, size?: number, name?: string, children?: any }} props
- *   size: rows on a page; name: as for `usePage`
- */
-export function Pages({ total, what, csv, size = PAGE_ROWS, name = "page", children }) {
-  const { query, at } = useAddress();
-  const [page, lastPage] = [usePage(name), Math.max(0, Math.ceil(total / size) - 1)];
-  const button = (/** @type {string} */ text, /** @type {number} */ to) => {
-    const turn = () => {
-      const next = new URLSearchParams(query);
-      next.set(name, String(to + 1));
-      go({ query: next });
-      if (size === PAGE_ROWS) scrollTo(0, 0);
-    };
-    return html`<button type="button" disabled=${to === page || to < 0 || to > lastPage} onClick=${turn}>${text}</button>`;
-  };
-  const isPaged = lastPage > 0 || page > 0;
-  const shown =
-    isPaged && page <= lastPage ? `${number(page * size + 1)}–${number(Math.min((page + 1) * size, total))} of ` : "";
-  return html`
-    <p class="pages">
-      <span>${shown}${many(total, what)}</span>
-      ${isPaged && html`<span class="turns">${button("First", 0)}${button("Previous", page - 1)}${button("Next", page + 1)}${button("Last", lastPage)}</span>`}
-      ${children}
-      ${total > 0 && csv !== undefined && html`<${Csv} path=${csv} at=${at} limit=${total > CSV_ROWS ? CSV_ROWS : null} />`}
-    </p>`;
-}
-
-/**
- * A list that the page has as a whole, sorted and in pages.
- * @param {{ label: string, columns: Column[], rows: any[], keyOf: (row: any) => string | number, what: string, csv?: string,
- *   size?: number, name?: string, children?: any }} props
- */
-export function PagedTable({ label, columns, rows, keyOf, size = PAGE_ROWS, ...pages }) {
-  const { query } = useAddress();
-  const first = usePage(pages.name) * size;
-  return html`
-    <${Table} label=${label} columns=${columns} rows=${sorted(rows, columns, query).slice(first, first + size)} keyOf=${keyOf} />
-    <${Pages} total=${rows.length} size=${size} ...${pages} />`;
-}
-
-/**
- * The same list as a file.
- * @param {{ path: string, at?: number | null, limit?: number | null }} props  limit: the file may end after so many rows
- */
-export function Csv({ path, at = null, limit = null }) {
-  const [route = "", query = ""] = asOf(path, at).split("?");
-  const asked = new URLSearchParams(query);
-  asked.set("format", "csv");
-  return html`<a class="csv" href=${routeUrl(`${route}?${asked}`)} download=${`${route.split("/")[2]}.csv`}>Download as CSV${
-    limit !== null && ` (first ${number(limit)})`
-  }</a>`;
 }
 
 /**

@@ -2,10 +2,13 @@
 
 import { filter } from "./address.js";
 import { many } from "./format.js";
-import { BROKERS, PARTITIONS } from "./moves.js";
-import { Answer, Heading, PagedTable, SECTION_ROWS, Table } from "./parts.js";
+import { BROKERS, PlannedMoves } from "./moves.js";
+import { Answer, Heading, Table } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 import { size } from "./sizes.js";
+
+/** A plan costs the active controller a request to every broker, so it does not follow each commit. */
+const PLAN_PAUSE_MS = 3000;
 
 export function Plan() {
   const { query, at } = useAddress();
@@ -13,7 +16,7 @@ export function Plan() {
   // null: a rebalance; empty: no broker is chosen yet.
   const id = query.get("decommission");
   const route = `/v1/moves/plan${id === null ? "" : `?decommission=${encodeURIComponent(id)}`}`;
-  const read = useRead(at === null && id !== "" ? route : null, true);
+  const read = useRead(at === null && id !== "" ? route : null, { pauseMs: PLAN_PAUSE_MS });
   const choose = (/** @type {any} */ { target }) => target.value !== "" && filter({ decommission: target.value });
   const command = `yakt ${id === null ? "rebalance" : `decommission ${Number(id)}`} HOST:PORT`;
   return html`
@@ -31,7 +34,7 @@ export function Plan() {
 
 /** @param {{ report: any, command: string }} props */
 function Report({ report, command }) {
-  const bytes = report.bytes_left === null ? "" : `, ${size(report.bytes_left)} to copy`;
+  const bytes = report.bytes_left === null ? ", of unknown size" : `, ${size(report.bytes_left)} to copy`;
   return html`
     <p class="sentence">${report.partitions_left === 0 ? "No partition would move" : `${many(report.partitions_left, "partition")} to move${bytes}`}. This is a plan: nothing was changed.</p>
     ${report.reasons.map((/** @type {string} */ text) => html`<p class="band attention" key=${text}>${text}.</p>`)}
@@ -41,11 +44,6 @@ function Report({ report, command }) {
       html`<h2>Brokers, now and afterwards</h2>
       <${Table} label="Brokers" columns=${BROKERS.filter((it) => it.label !== "Decommission")} rows=${report.brokers} keyOf=${(/** @type {any} */ it) => it.id} />`
     }
-    ${
-      report.moves.length > 0 &&
-      html`<h2>Planned moves</h2>
-      <${PagedTable} label="Planned moves" columns=${PARTITIONS.filter((it) => it.label !== "Left")} rows=${report.moves} what="listed move" size=${SECTION_ROWS}
-        keyOf=${(/** @type {any} */ it) => `${it.topic} ${it.partition}`} />`
-    }
+    <${PlannedMoves} report=${report} isRunning=${false} />
     ${report.partitions_left > 0 && html`<h2>How to start it</h2><pre>${command} --yes</pre>`}`;
 }

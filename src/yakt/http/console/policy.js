@@ -2,7 +2,8 @@
 
 import { link } from "./address.js";
 import { number } from "./format.js";
-import { Answer, Command, Pages, SECTION_ROWS, State, Table, TopicLink, usePage } from "./parts.js";
+import { countText, Pages, SECTION_ROWS, usePageRoute } from "./paging.js";
+import { Answer, Command, State, Table, TopicLink } from "./parts.js";
 import { html, useRead } from "./request.js";
 
 /** @param {{ mode: string }} it */
@@ -42,18 +43,12 @@ const PROTECTED_COLUMNS = [
   { label: "Protected", cell: protectors },
 ];
 
-/** @param {number} page */
-const route = (page) => `/v1/policy?limit=${SECTION_ROWS}&skip=${page * SECTION_ROWS}`;
-
 export function Policy() {
-  const [page, protectedPage] = [usePage(), usePage("protected")];
-  const read = useRead(route(page));
-  // Both lists have one response while they are on the same page.
-  const other = useRead(page === protectedPage ? null : route(protectedPage));
+  const read = useRead(usePageRoute("/v1/policy?", SECTION_ROWS));
   return html`
     <h1>Policy</h1>
     <${Answer} read=${read}>${(/** @type {any} */ it) => {
-      const topics = (page === protectedPage ? it : other.data)?.protected ?? [];
+      const lists = html`<${TopicLists} report=${it} />`;
       return html`
       ${it.warnings.map((/** @type {string} */ text) => html`<p class="band bad" role="alert" key=${text}>${text}</p>`)}
       <h2>Rules</h2>
@@ -63,22 +58,25 @@ export function Policy() {
           : html`<${Table} label="Rules" columns=${RULE_COLUMNS} rows=${it.rules} keyOf=${(/** @type {any} */ rule) => rule.name} />`
       }
       <${Command} about="How to change the rules" command=${"yakt policy --export > rules.properties\nyakt policy --file rules.properties"} />
-      <h2>Violations</h2>
-      ${
-        it.violation_count === 0
-          ? html`<p class="none">No topic violates a rule.</p>`
-          : html`<${Table} label="Violations" columns=${VIOLATION_COLUMNS} rows=${it.violations} keyOf=${(/** @type {any} */ row) => row.message} />
-            <${Pages} total=${it.violation_count} what="violation" size=${SECTION_ROWS} />`
-      }
-      <h2>Protected topics</h2>
-      ${
-        it.protected_count === 0
-          ? html`<p class="none">No topic is protected against deletion.</p>`
-          : html`<${Table} label="Protected topics" columns=${PROTECTED_COLUMNS} rows=${topics} keyOf=${(/** @type {any} */ row) => row.topic} />
-            <${Pages} total=${it.protected_count} what="topic" size=${SECTION_ROWS} name="protected" />`
-      }
+      <${Pages} page=${{ count: it.violations.length + it.protected.length, next: it.next ?? null }} what=${null} none=${lists}>${lists}<//>
       <${Command} about="How to protect a topic" command="yakt policy --protect NAME" />`;
     }}<//>`;
+}
+
+/**
+ * The violations and the protected topics. The node has one cursor for both lists, so they share their pages.
+ * @param {{ report: any }} props
+ */
+function TopicLists({ report }) {
+  const count = (/** @type {any[]} */ rows, /** @type {number} */ total, /** @type {string} */ what) =>
+    html`<p class="pages">${countText({ count: rows.length, next: null, total }, what)}</p>`;
+  return html`
+    <h2>Violations</h2>
+    ${report.violations.length > 0 && html`<${Table} label="Violations" columns=${VIOLATION_COLUMNS} rows=${report.violations} keyOf=${(/** @type {any} */ row) => row.message} />`}
+    ${report.violation_count === 0 ? html`<p class="none">No topic violates a rule.</p>` : count(report.violations, report.violation_count, "violation")}
+    <h2>Protected topics</h2>
+    ${report.protected.length > 0 && html`<${Table} label="Protected topics" columns=${PROTECTED_COLUMNS} rows=${report.protected} keyOf=${(/** @type {any} */ row) => row.topic} />`}
+    ${report.protected_count === 0 ? html`<p class="none">No topic is protected against deletion.</p>` : count(report.protected, report.protected_count, "topic")}`;
 }
 
 /**

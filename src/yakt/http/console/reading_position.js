@@ -6,8 +6,8 @@
 /** Browsers keep at most so many entries for a tab. */
 const POSITIONS_MAX = 100;
 const STORAGE_KEY = "yakt.positions";
-/** The parts of a screen that wait for a response. */
-const LOADING_PARTS = ".wait, .old";
+/** The parts of a screen that wait for a response, and move the others when it comes. */
+const LOADING_PARTS = ".wait, .old, .notice.bad";
 
 /** By entry id, in the order in which the entries were left. */
 const positions = loadPositions();
@@ -44,7 +44,9 @@ export function enterHistoryEntry(isOtherScreen) {
   if (history.state?.entryId === entryId) return;
   if (entryId !== "") savePosition();
   endRestoration();
-  if (history.state?.entryId === undefined) history.replaceState({ entryId: Math.random().toString(36) }, "");
+  if (history.state?.entryId === undefined) {
+    history.replaceState({ ...history.state, entryId: Math.random().toString(36) }, "");
+  }
   entryId = history.state.entryId;
   const target = positions.get(entryId);
   if (target !== undefined) {

@@ -1,7 +1,7 @@
 // The settings that apply to a topic or a broker: the own ones first, and on request all of them.
 
 import { filter } from "./address.js";
-import { many, setting } from "./format.js";
+import { eachBroker, many, setting } from "./format.js";
 import { Answer, Field, Table, unbroken } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 
@@ -32,13 +32,19 @@ export const cleanupPolicy = (topic) =>
   topic.assumed?.cleanup_policy ? assumed(topic.assumed.cleanup_policy) : unbroken(topic.cleanup_policy ?? "–");
 
 /**
- * How long a topic keeps records. `retention.ms` has no effect on a topic that is only compacted.
+ * How long a topic keeps records. Whichever limit is reached first applies. Neither has an effect on a topic that is only
+ * compacted.
  * @param {any} topic  of `/v1/topics`
  */
 export function retention(topic) {
   if (topic.cleanup_policy === "compact" && !topic.assumed?.cleanup_policy) return "compacted";
-  if (topic.assumed?.retention_ms) return assumed(topic.assumed.retention_ms);
-  return unbroken(topic.retention_ms === null ? "–" : setting("retention.ms", topic.retention_ms));
+  const { retention_ms: ms, retention_bytes: bytes } = topic;
+  const isLimit = (/** @type {number} */ value) => value >= 0 && value < 2 ** 63;
+  const bySize = isLimit(bytes) ? `${setting("retention.bytes", bytes)} per partition` : null;
+  if (topic.assumed?.retention_ms) return html`${assumed(topic.assumed.retention_ms)}${bySize && ` or ${bySize}`}`;
+  if (ms === null) return "–";
+  if (isLimit(ms)) return html`${unbroken(setting("retention.ms", ms))}${bySize && ` or ${bySize}`}`;
+  return bySize ?? unbroken(bytes === undefined ? "no time limit" : "no limit");
 }
 
 /**
@@ -51,7 +57,7 @@ export function UnknownFiles({ files = [] }) {
     <details class="command"><summary>The configuration file of ${many(files.length, "broker")} is unknown</summary>
       <p class="note">Values come from the brokers that have reported their file. Without one, they are shown as ${assumed(BROKER_DEFAULT)}.</p>
       <ul class="note">${[...Map.groupBy(files, (it) => it.reason)].map(
-        ([reason, all]) => html`<li key=${reason}>Broker ${all.map((it) => it.broker).join(", ")}: ${reason}.</li>`,
+        ([reason, all]) => html`<li key=${reason}>${eachBroker(all)} has an unknown file: ${reason}.</li>`,
       )}</ul></details>`;
 }
 

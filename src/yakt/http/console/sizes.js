@@ -1,6 +1,6 @@
 // The sizes of topics and disks. Brokers can take seconds to report them, so no screen waits for them.
 
-import { when } from "./format.js";
+import { eachBroker, when } from "./format.js";
 import { State, Table, unbroken } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 
@@ -28,8 +28,8 @@ export function size(bytes) {
 export function useSizes(route) {
   const isPast = useAddress().at !== null;
   const read = useRead(isPast ? null : route);
-  const problem = { status: 400, text: "Brokers report only their present sizes.", oldest: null };
-  return isPast ? { data: null, problem } : read;
+  const problem = { status: 400, text: "Brokers report only their present sizes." };
+  return isPast ? { data: null, earlier: null, problem } : read;
 }
 
 /**
@@ -37,7 +37,7 @@ export function useSizes(route) {
  * @param {Read} read
  */
 const unknown = (read) =>
-  html`<span class="assumed">${(read.data === null || read.isOld) && read.problem === null ? "…" : "unknown"}</span>`;
+  html`<span class="assumed">${read.data === null && read.problem === null ? "…" : "unknown"}</span>`;
 
 /**
  * A size of this response.
@@ -84,7 +84,7 @@ export function SizeSources({ read: { data, problem }, broker }) {
   return html`
     <p class="note">${typeof time === "number" && `Brokers were asked for sizes at ${when(time)}.`}${[
       ...Map.groupBy(missing, (it) => it.reason),
-    ].map(([reason, all]) => ` Sizes on broker ${all.map((it) => it.broker).join(", ")} are unknown: ${reason}.`)}</p>`;
+    ].map(([reason, all]) => ` ${eachBroker(all)} has unknown sizes: ${reason}.`)}</p>`;
 }
 
 /**

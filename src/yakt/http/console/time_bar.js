@@ -1,9 +1,10 @@
 // The time that the page shows, over all screens: how much was changed when, and the way to any moment of it.
 
 import { address, go, iso } from "./address.js";
+import { ask } from "./fetch_route.js";
 import { day, exactly, hourAndMinute, many, when, zone } from "./format.js";
 import { live } from "./live.js";
-import { ask, html, useAddress, useLive } from "./request.js";
+import { html, useAddress, useLive } from "./request.js";
 import { TimeField } from "./time_field.js";
 import { useEffect, useState } from "./vendor/hooks.js";
 
@@ -96,7 +97,9 @@ export function TimeBar({ first }) {
           setLine(line);
           if (chosen === DAY && address.now.at === null) setDayEmpty(line.slots.length === 0);
         },
-        () => {},
+        () => {
+          last = { commits: -1, time: 0 };
+        },
       );
     };
     look();
@@ -218,10 +221,10 @@ function marks(line) {
   return found;
 }
 
-/** Takes this moment to compare others with, or ends that. */
+/** Takes this moment to compare others with, at first the present, or ends that. */
 export function toggleMark() {
   const { at, mark } = address.now;
-  if (mark === null) go({ mark: at ?? Date.now(), hash: "#/difference" });
+  if (mark === null) go({ mark: at ?? Date.now(), at: null, hash: "#/difference" });
   else go({ mark: null });
 }
 

@@ -1,8 +1,9 @@
 // The field for a moment. It is a text field: a browser's date picker takes a third of the time of the first screen.
 
 import { iso } from "./address.js";
+import { ask } from "./fetch_route.js";
 import { fieldTime, zone } from "./format.js";
-import { ask, html } from "./request.js";
+import { html } from "./request.js";
 import { useEffect, useState } from "./vendor/hooks.js";
 
 /**

@@ -1,10 +1,11 @@
 // All topics, with their state and the settings that people look for.
 
 import { link } from "./address.js";
-import { Changes } from "./changes_list.js";
+import { ListedChanges, useAudit } from "./changes_list.js";
 import { ConditionChips, TopicState } from "./conditions.js";
 import { number, setting } from "./format.js";
-import { Answer, Chips, Command, Field, PAGE_ROWS, Pages, Table, TopicLink, usePage } from "./parts.js";
+import { PAGE_ROWS, Pages, useCursor, usePageRoute } from "./paging.js";
+import { Answer, Chips, Command, Field, Table, TopicLink } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 import { cleanupPolicy, minIsr, retention, UnknownFiles } from "./settings.js";
 import { SizeSources, sizeOrUnknown, useSizes } from "./sizes.js";
@@ -56,14 +57,15 @@ function overrides(config) {
 
 export function Topics() {
   const { query, at } = useAddress();
-  const page = usePage();
+  const isFirstPage = useCursor() === "";
   const asked = new URLSearchParams();
   for (const name of ["q", "state", "config", "internal", "sort", "order"]) {
     const value = query.get(name);
-    if (value) asked.set(name, value);
+    // The node's `config` takes only a whole key, or `*` for any.
+    if (value) asked.set(name === "config" && value !== "*" ? "setting" : name, value);
   }
   if (at !== null && asked.get("sort") === "size") asked.delete("sort");
-  const route = `/v1/topics?limit=${PAGE_ROWS}&skip=${page * PAGE_ROWS}&${asked}`;
+  const route = usePageRoute(`/v1/topics?${asked}`, PAGE_ROWS);
   const read = useRead(route);
   const isBySize = asked.get("sort") === "size";
   const separateSizes = useSizes(isBySize ? null : `${route}&sizes=true`);
@@ -71,21 +73,21 @@ export function Topics() {
   const list = `/v1/topics?${asked}${sizes.data === null ? "" : "&sizes=true"}`;
   const assumption = useRead(query.has("state") ? "/v1/partitions?topic=&limit=1" : null);
   const words = query.get("q") ?? "";
+  // The total of a later page lacks the earlier rows.
+  const page = (/** @type {any} */ { topics: { length: count }, next, total }) =>
+    isFirstPage ? { count, next, total } : { count, next, more: total - count };
   return html`
     <h1>Topics</h1>
     <form class="filters" onSubmit=${(/** @type {Event} */ event) => event.preventDefault()}>
       <${Field} name="q" label="Name" isSearch=${true} />
-      <${Field} name="config" label="With override" hint="e.g. retention.ms" />
+      <${Field} name="config" label="With override" hint="e.g. retention or 7 days" />
     </form>
     <${ConditionChips} counted=${assumption.data} />
     <${Chips} name="internal" label="Internal topics" choices=${[["", "With internal topics"], ["false", "Without internal topics"]]} />
     <${Answer} read=${read}>${(/** @type {any} */ it) => html`
-      ${
-        it.total === 0
-          ? html`<${None} isFiltered=${asked.size > 0} />`
-          : html`<${Table} label="Topics" columns=${columns(sizes)} rows=${it.topics} keyOf=${(/** @type {any} */ topic) => topic.id} />`
-      }
-      ${it.total > 0 && html`<${Pages} total=${it.total} what="topic" csv=${list} />`}
+      <${Pages} page=${page(it)} what="topic" csv=${list} none=${html`<${None} isFiltered=${asked.size > 0} />`}>
+        <${Table} label="Topics" columns=${columns(sizes)} rows=${it.topics} keyOf=${(/** @type {any} */ topic) => topic.id} />
+      <//>
       ${it.total > 0 && html`<${SizeSources} read=${sizes} />`}
       ${it.total > 0 && html`<${UnknownFiles} files=${it.unknown_files} />`}
     `}<//>
@@ -94,10 +96,10 @@ export function Topics() {
 
 /** @param {{ words: string }} props */
 function Deleted({ words }) {
-  const query = new URLSearchParams({ action: "topic.delete", topic: `*${words}*`, limit: "20" });
-  const { data, isOld } = useRead(`/v1/audit?${query}`);
-  if (data === null || isOld || data.entries.length === 0) return null;
-  return html`<h2>Deleted topics</h2><${Changes} entries=${data.entries} none="" />`;
+  const query = { action: "topic.delete", topic: `*${words}*` };
+  const read = useAudit(new URLSearchParams({ ...query, limit: "20" }));
+  if (read.data === null || (read.data.entries.length === 0 && read.data.next === null)) return null;
+  return html`<h2>Deleted topics</h2><${ListedChanges} read=${read} query=${query} none="" />`;
 }
 
 /** @param {{ isFiltered: boolean }} props */

@@ -1,0 +1,91 @@
+// One request to the node. If no leader confirms the node's state, that state is read all the same, and marked.
+
+import { routeUrl } from "./address.js";
+import { live, requestUpdate } from "./live.js";
+
+/** Longer than the node's wait for its leader and for the sizes of brokers together. */
+const REQUEST_TIMEOUT_MS = 30_000;
+const CONFIRM_AGAIN_AFTER_MS = 2000;
+/** The routes that describe the node itself, and need no leader. */
+const WITHOUT_LEADER = /^\/v1\/(health|quorum|time)(\?|$)/;
+/** The option for the node's own state. The node's error names it if the leader is what it lacks. */
+export const UNCONFIRMED_OPTION = "consistent=false";
+
+/**
+ * Why there is no answer. A status of 0: the node was not reached.
+ * @typedef {{ status: number, text: string }} Problem
+ */
+
+export class RequestError extends Error {
+  /** @param {Problem} problem */
+  constructor(problem) {
+    super(problem.text);
+    this.problem = problem;
+  }
+}
+
+/**
+ * Whether the same request may succeed later.
+ * @param {Problem | null} problem
+ */
+export const isTemporary = (problem) =>
+  problem !== null && ([0, 408, 429].includes(problem.status) || problem.status >= 500);
+
+/**
+ * Asks a route of this node.
+ * @param {string} path
+ * @param {AbortSignal} [signal]  ends it: the answer is not wanted any more
+ * @returns {Promise<{ data: any, isUnconfirmed: boolean }>}
+ */
+export async function fetchRoute(path, signal) {
+  if (WITHOUT_LEADER.test(path) || !live.now.lacksLeader) {
+    try {
+      return { data: await fetchJson(path, signal), isUnconfirmed: false };
+    } catch (error) {
+      if (!isForLackOfLeader(error)) throw error;
+      awaitLeader();
+    }
+  }
+  const data = await fetchJson(`${path}${path.includes("?") ? "&" : "?"}${UNCONFIRMED_OPTION}`, signal);
+  return { data, isUnconfirmed: true };
+}
+
+/**
+ * The same for an answer that is no part of a screen.
+ * @param {string} path
+ */
+export const ask = async (path) => (await fetchRoute(path)).data;
+
+/** @param {unknown} error */
+const isForLackOfLeader = (error) =>
+  error instanceof RequestError && error.problem.status === 503 && error.message.includes(UNCONFIRMED_OPTION);
+
+/** A failing confirmation can take ten seconds, so one request tries it for all. */
+async function awaitLeader() {
+  if (live.now.lacksLeader) return;
+  live.update({ lacksLeader: true });
+  const fails = (/** @type {RequestError} */ error) => isTemporary(error.problem);
+  do {
+    await new Promise((resume) => setTimeout(resume, CONFIRM_AGAIN_AFTER_MS));
+  } while (document.hidden || (await fetchJson("/v1/cluster").then(() => false, fails)));
+  live.update({ lacksLeader: false });
+  requestUpdate();
+}
+
+/**
+ * @param {string} path
+ * @param {AbortSignal} [signal]
+ */
+async function fetchJson(path, signal) {
+  const signals = [AbortSignal.timeout(REQUEST_TIMEOUT_MS), ...(signal ? [signal] : [])];
+  const options = { headers: { accept: "application/json" }, signal: AbortSignal.any(signals) };
+  const response = await fetch(routeUrl(path), options).catch(() => null);
+  if (response === null) throw new RequestError({ status: 0, text: "This node does not answer." });
+  const body = await response.json().catch(() => null);
+  if (!response.ok) {
+    const text = body?.error ?? `The request has failed with ${response.status} ${response.statusText}.`;
+    throw new RequestError({ status: response.status, text });
+  }
+  if (body === null) throw new RequestError({ status: 0, text: "The answer of this node is incomplete." });
+  return body;
+}
