@@ -67,6 +67,7 @@ def names_match_in_part(look: Look) -> None:
     look.sees(r"created payments\.events")
     look.page.get_by_label("Since", exact=True).fill("someday")
     look.sees("someday is not a valid time")
+    expect(look.main().locator(".changes")).to_have_count(0)
     look.page.get_by_label("Since", exact=True).fill("05/12/2026 06:15")
     look.sees("05/12/2026 is ambiguous")
     look.page.get_by_label("Since", exact=True).clear()

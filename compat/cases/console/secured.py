@@ -68,11 +68,13 @@ def a_secured_cluster_with_a_stock_broker_is_shown_with_and_without_a_leader(loo
         admin, alice = log_in(look, cluster, "admin", "admin-secret"), log_in(look, cluster, "alice", "alice-secret")
         # The certificates of tests expire soon.
         sees(admin, r"about to lose a certificate.*Brokers\s+1\s+all up.*Controllers\s+3")
-        for page in (admin, alice):
-            show(page, f"{cluster.root}#/topics")
+        show(admin, f"{cluster.root}#/partitions")
+        show(alice, f"{cluster.root}#/topics")
         for name in ("hidden", "orders"):
             clients.create_topic(cluster.at_brokers, name, 1)
-        # The limits are in the broker's file, and the size is the broker's, too.
+        sees(admin, r"hidden.*orders")
+        show(admin, f"{cluster.root}#/topics")
+        # The limits are in the broker's file, and the broker reports the size.
         sees(admin, r"hidden.*orders\s+healthy\s+1\s+1\s+0 B\s+1\s+1 GiB per partition")
         expect(alice.locator("td.topic a")).to_have_text(["orders"])
 

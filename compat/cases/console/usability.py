@@ -13,6 +13,8 @@ FIRST_SCREEN_BYTES_MAX = 150_000
 #: The page, its style, its script and its icon.
 FIRST_SCREEN_FILES_MAX = 4
 AXE = compat.parent / "target/compat/node/node_modules/axe-core/axe.min.js"
+#: JavaScript: neither the page nor a table scrolls sideways.
+FITS_WINDOW = "[...document.querySelectorAll('html, .table')].every((it) => it.scrollWidth <= it.clientWidth)"
 #: JavaScript: the short words in tables that take several lines.
 BROKEN_WORDS = """() => {
     const words = [];
@@ -129,8 +131,7 @@ def nothing_is_cut_off_on_a_phone(look: Look) -> None:
     page = look.open(viewport=NARROW)
     for screen in SCREENS.values():
         show(page, f"{look.cluster.root()}#/{screen}")
-        width = page.evaluate("document.documentElement.scrollWidth")
-        assert width <= NARROW["width"], f"{screen} is {width} wide"
+        assert page.evaluate(FITS_WINDOW), f"{screen} is too wide"
     page.context.close()
     look.ignore("status of 404")
 
@@ -150,7 +151,7 @@ def names_of_topics_wrap_last(look: Look) -> None:
     look.cluster.create([longest_name], [[101]])
     show(page, f"{look.cluster.root()}#/topics")
     expect(page.get_by_role("link", name=longest_name)).to_be_visible()
-    assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), "the longest name widens the page"
+    assert page.evaluate(FITS_WINDOW), "the longest name widens the page"
     page.context.close()
     look.cluster.delete(name)
     look.cluster.delete(longest_name)
@@ -170,7 +171,7 @@ def long_names_break_no_short_words(look: Look) -> None:
             it.sees(name)
             for width in (WIDE, NARROW):
                 it.page.set_viewport_size(width)
-                assert it.page.evaluate("document.documentElement.scrollWidth <= innerWidth"), f"{screen} is wider than {width}"
+                assert it.page.evaluate(FITS_WINDOW), f"{screen} is wider than {width}"
                 broken_words = it.page.evaluate(BROKEN_WORDS)
                 assert not broken_words, f"{screen} breaks {broken_words} at {width}"
 

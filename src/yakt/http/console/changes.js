@@ -59,7 +59,7 @@ export function AllChanges() {
   const part = new URLSearchParams(asked);
   part.set("limit", String(ENTRIES));
   if (older) part.set("to", older);
-  const read = useAudit(isRead ? part : null);
+  const read = useAudit(isRead && wrong === "" ? part : null);
   return html`
     <h1>Changes</h1>
     <${Chips} name="action" label="Kind of change" choices=${KINDS} />
@@ -73,12 +73,13 @@ export function AllChanges() {
       <label class="tick"><input type="checkbox" checked=${query.get("routine") === "true"}
         onChange=${(/** @type {any} */ event) => filter({ routine: event.target.checked ? "true" : "" })} /> Include ISR changes</label>
     </form>
-    ${wrong !== "" && html`<p class="band" role="alert">${wrong}</p>`}
     <${Undo} about="How to undo changes of settings, ACLs, quotas and users" offset="OFFSET">
       <p class="note">Each such change below names its offset. <code>--at</code> also takes a time with its zone, such as${" "}
         <code>2026-12-21T10:00:00+01:00</code>.</p>
     <//>
-    <${Answer} read=${read}>${(/** @type {any} */ it) => html`
+    <${Answer} read=${wrong === "" ? read : { ...read, problem: { status: 400, text: wrong } }}>${(
+      /** @type {any} */ it,
+    ) => html`
       <${Pages} page=${{ count: it.entries.length, next: it.next === null ? null : String(it.next) }} what="change"
         csv=${`/v1/audit?before=true&${asked}`} none=${html`<p class="none">No changes match these filters.</p>`}>
         <${Changes} entries=${it.entries} filters=${asked} />

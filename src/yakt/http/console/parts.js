@@ -141,7 +141,7 @@ export function Table({ label, columns, rows, keyOf }) {
     sort === undefined || sort !== by ? null : isFalling ? "descending" : "ascending";
   return html`
     ${rows.length > 1 && html`<${SortMenu} label=${label} columns=${columns} />`}
-    <table role="table" aria-label=${label} ref=${table}>
+    <div class="table"><table role="table" aria-label=${label} ref=${table}>
       <thead role="rowgroup"><tr role="row">${columns.map(
         (column) => html`
         <th role="columnheader" key=${column.label} class=${kind(column)} aria-sort=${order(column)}>${head(column)}</th>`,
@@ -153,7 +153,7 @@ export function Table({ label, columns, rows, keyOf }) {
           <td role="cell" key=${column.label} class=${kind(column)} data-label=${column.label}>${column.cell(row)}</td>`,
         )}</tr>`,
       )}</tbody>
-    </table>`;
+    </table></div>`;
 }
 
 /**
