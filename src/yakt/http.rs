@@ -220,7 +220,7 @@ fn all_routes() -> Vec<Route> {
             .with_response_type::<v1::cluster_health::ClusterHealthJson>(),
         Route::get("/v1/brokers", Cluster(ApiKey::DescribeCluster, Describe), get(v1::describe_brokers_acls_users::get_brokers))
             .with_description("The registered brokers, by id.")
-            .with_query::<v1::describe_brokers_acls_users::ListQuery>()
+            .with_query::<v1::describe_brokers_acls_users::BrokersQuery>()
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::describe_brokers_acls_users::BrokersJson>()
             .with_csv_format(csv_format::BROKERS),

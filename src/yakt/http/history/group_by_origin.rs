@@ -122,7 +122,7 @@ impl EntryHead {
             false => (&RecordOrigin::background_task(BackgroundTask::Unknown), None),
         };
         let entry = EntryJson::new(batch, self.offset, self.record_count, cause, changes, effects);
-        filter.matches_entry(&entry).then_some(entry)
+        filter.select_entry(entry)
     }
 }
 
