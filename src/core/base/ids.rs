@@ -3,6 +3,7 @@
 //! They have Kafka's widths (`int32` node ids and leader epochs, `int64` offsets and broker epochs), so
 //! requests and records need no conversion.
 
+pub(crate) mod address_range;
 pub mod close_reason;
 pub mod header;
 pub mod varint;

@@ -92,8 +92,9 @@ impl AclsImage {
         resource_type: i8,
         name: &'a str,
         principal: &'a str,
+        address: Option<std::net::IpAddr>,
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
-        self.by_principal.matching_entries(resource_type, name, principal)
+        self.by_principal.matching_entries(resource_type, name, principal, address)
     }
 
     pub(super) fn principal_entries<'a>(

@@ -230,14 +230,15 @@ impl Image {
         self.acls.iter_from_entry(start_key)
     }
     /// The entries of this principal that apply to a resource of this type and name: literal, wildcard and
-    /// prefixed ones. The time hardly depends on the number of other entries.
+    /// prefixed ones. With an `address`, only those for it. The time hardly depends on the number of other entries.
     pub(crate) fn acls_about<'a>(
         &'a self,
         resource_type: i8,
         name: &'a str,
         principal: &'a str,
+        address: Option<std::net::IpAddr>,
     ) -> impl Iterator<Item = &'a AccessControlEntryRecord> {
-        self.acls.matching_entries(resource_type, name, principal)
+        self.acls.matching_entries(resource_type, name, principal, address)
     }
     /// All entries of this principal for this resource type.
     pub(crate) fn all_acls_about<'a>(

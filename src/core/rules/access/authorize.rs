@@ -19,8 +19,9 @@ use std::net::IpAddr;
 
 use kafka_protocol::error::ResponseError;
 
-use super::acls::{self, ALL, ALLOW, CLUSTER_NAME, DENY, host};
+use super::acls::{self, ALL, ALLOW, CLUSTER_NAME, DENY};
 use crate::base::ids::ApiKey;
+use crate::base::ids::address_range::AddressRange;
 use crate::base::refusal::Refusal;
 use crate::image::Image;
 use crate::image::acls::{LITERAL, WILDCARD};
@@ -256,13 +257,13 @@ impl<'a> RequestAuthorizer<'a> {
     /// The allowed operations on a resource as the bits in responses: the number of a bit is that of the
     /// operation (`AuthHelper.authorizedOperations`, 4.3.1).
     pub fn operations(&self, resource: AclResource<'_>) -> i32 {
-        let all_operations = resource.operations().iter();
-        let allowed_operations = all_operations.filter(|operation| {
-            self.authorize_and_log(
-                **operation,
-                resource,
-                authorizer_log::ResultEffect::Informational,
-            )
+        let entries: Vec<_> = match self.mode {
+            AuthorizerMode::ByAcls => self.entries_about(resource).collect(),
+            _ => Vec::new(),
+        };
+        let allowed_operations = resource.operations().iter().filter(|operation| {
+            let effect = authorizer_log::ResultEffect::Informational;
+            self.authorize_by_entries(**operation, resource, entries.iter().copied(), effect)
         });
         allowed_operations.fold(0, |bits, operation| bits | 1 << *operation as i32)
     }
@@ -326,40 +327,62 @@ impl<'a> RequestAuthorizer<'a> {
         resource: AclResource<'_>,
         effect: authorizer_log::ResultEffect,
     ) -> bool {
+        self.authorize_by_entries(operation, resource, self.entries_about(resource), effect)
+    }
+
+    fn authorize_by_entries<'b>(
+        &self,
+        operation: AclOperation,
+        resource: AclResource<'_>,
+        entries: impl Iterator<Item = &'b AccessControlEntryRecord>,
+        effect: authorizer_log::ResultEffect,
+    ) -> bool {
         let rule = match self.mode {
             AuthorizerMode::Disabled => return true,
             AuthorizerMode::SuperUser => MatchingRule::SuperUser,
-            AuthorizerMode::ByAcls => self.find_rule(operation, resource),
+            AuthorizerMode::ByAcls => self.find_rule(operation, resource, entries),
         };
         self.log_result(operation, resource, rule, effect);
         rule.is_allowed()
     }
 
-    /// The rule for callers that are not super users.
-    fn find_rule<'b>(&self, operation: AclOperation, resource: AclResource<'b>) -> MatchingRule<'b>
-    where
-        'a: 'b,
-    {
-        let kind = resource.resource_type();
-        let name = resource.name();
-        let image: &'b Image = self.image;
+    /// The entries that apply to the caller and to this resource.
+    fn entries_about<'b>(
+        &'b self,
+        resource: AclResource<'b>,
+    ) -> impl Iterator<Item = &'b AccessControlEntryRecord> {
+        let entries = self.principals().flat_map(move |principal| {
+            self.image.acls_about(
+                resource.resource_type(),
+                resource.name(),
+                principal,
+                self.address,
+            )
+        });
+        entries.filter(|entry| self.address.is_some() || self.matches_host(entry))
+    }
+
+    /// The rule for callers that are not super users, from [`Self::entries_about`].
+    fn find_rule<'b>(
+        &self,
+        operation: AclOperation,
+        resource: AclResource<'_>,
+        entries: impl Iterator<Item = &'b AccessControlEntryRecord>,
+    ) -> MatchingRule<'b> {
         let mut allow_entry = None;
-        for principal in self.principals() {
-            for entry in image.acls_about(kind, name, principal) {
-                if !operation.is_covered_by(entry) || !self.matches_host(entry) {
-                    continue;
-                }
-                match entry.permission_type {
-                    DENY => return MatchingRule::Entry(entry),
-                    ALLOW => allow_entry = allow_entry.or(Some(entry)),
-                    _ => {}
-                }
+        for entry in entries.filter(|entry| operation.is_covered_by(entry)) {
+            match entry.permission_type {
+                DENY => return MatchingRule::Entry(entry),
+                ALLOW => allow_entry = allow_entry.or(Some(entry)),
+                _ => {}
             }
         }
         if let Some(entry) = allow_entry {
             return MatchingRule::Entry(entry);
         }
-        if self.settings.allow_everyone_if_no_acl_found && !image.has_acl_on(kind, name) {
+        if self.settings.allow_everyone_if_no_acl_found
+            && !self.image.has_acl_on(resource.resource_type(), resource.name())
+        {
             MatchingRule::DefaultAllow
         } else {
             MatchingRule::DefaultDeny
@@ -374,7 +397,7 @@ impl<'a> RequestAuthorizer<'a> {
 
     fn matches_host(&self, entry: &AccessControlEntryRecord) -> bool {
         match self.address {
-            Some(address) => host::matches_host(&entry.host, address),
+            Some(address) => AddressRange::of_host(&entry.host).contains(address),
             None => entry.host == "*" || entry.host == self.caller.host,
         }
     }

@@ -9,8 +9,15 @@ use crate::rules::access::acls::{ALL, ReadableAcl};
 impl RequestAuthorizer<'_> {
     /// Whether the caller has ClusterAction. Nothing is logged or counted.
     pub(crate) fn may_act_as_broker(&self) -> bool {
-        self.allows_everything()
-            || self.find_rule(AclOperation::ClusterAction, AclResource::Cluster).is_allowed()
+        self.allows_everything() || self.cluster_action_rule().is_allowed()
+    }
+
+    fn cluster_action_rule(&self) -> MatchingRule<'_> {
+        self.find_rule(
+            AclOperation::ClusterAction,
+            AclResource::Cluster,
+            self.entries_about(AclResource::Cluster),
+        )
     }
 
     /// Why the caller may not act as a broker, and the remedy at the controller with this address; `None` if it may. Nothing is
@@ -20,9 +27,7 @@ impl RequestAuthorizer<'_> {
             return None;
         }
         let principal = &self.caller.principal;
-        let (cause, options) = match self
-            .find_rule(AclOperation::ClusterAction, AclResource::Cluster)
-        {
+        let (cause, options) = match self.cluster_action_rule() {
             rule if rule.is_allowed() => return None,
             MatchingRule::Entry(entry) => (
                 format!("The ACL \"{}\" locks out its user {principal}", ReadableAcl(entry)),
