@@ -225,7 +225,12 @@ impl HttpAuthenticator {
         context.metrics.logins.inc();
         let mut login_cache = lock(&self.login_cache);
         if login_cache.len() >= CACHED_LOGINS_MAX {
-            login_cache.clear();
+            // Programs poll in turn. If the longest unused login went, one user too many would make all logins miss.
+            let [high, low, ..] = secure_random_bytes();
+            let index = usize::from(u16::from_be_bytes([high, low])) % login_cache.len();
+            if let Some(other_user) = login_cache.keys().nth(index).cloned() {
+                login_cache.remove(&other_user);
+            }
         }
         let cached_login = CachedLogin { password_hmac, credential: credential.clone() };
         login_cache.insert(user.to_owned(), cached_login);
