@@ -35,9 +35,13 @@ impl Refusal {
     pub fn code(&self) -> i16 {
         self.code.code()
     }
+    /// Whether the request may have taken effect.
+    pub fn is_outcome_unknown(&self) -> bool {
+        *self == outcome_unknown() || *self == no_response_from_leader()
+    }
     /// The matching HTTP status. 503 means that nothing was written, 504 that it may have been.
     pub fn http_status(&self) -> u16 {
-        if *self == outcome_unknown() {
+        if self.is_outcome_unknown() {
             return 504;
         }
         use ResponseError::*;
@@ -99,6 +103,14 @@ pub fn outcome_unknown() -> Refusal {
     Refusal::new(
         ResponseError::NotController,
         "The controller changed while the request was under way; it may or may not have taken effect.",
+    )
+}
+
+/// A follower has forwarded the request, and got no response. It has the code of [`outcome_unknown`], so that clients retry.
+pub fn no_response_from_leader() -> Refusal {
+    Refusal::new(
+        ResponseError::NotController,
+        "The request was forwarded to the active controller, whose response did not arrive; it may or may not have taken effect.",
     )
 }
 

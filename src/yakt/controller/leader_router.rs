@@ -370,7 +370,7 @@ async fn await_applied<T: Send>(
 ) -> Result<(Offset, T), Refusal> {
     let (offset, result) = response.await.and_then(decode).map_err(|error| {
         tracing::debug!(%error, "the leader does not accept a write");
-        error.downcast().unwrap_or_else(|_| refusal::outcome_unknown())
+        error.downcast().unwrap_or_else(|_| refusal::no_response_from_leader())
     })?;
     let applied_future = published_state.wait_for(|state| state.image.end_offset() >= offset);
     let _ = tokio::time::timeout(APPLY_TIMEOUT, applied_future).await;

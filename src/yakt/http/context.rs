@@ -215,7 +215,7 @@ impl HttpContext {
         let result = self.leader.send_operation(&operation, &client.caller);
         let result = tokio::time::timeout(WRITE_TIMEOUT, result).await;
         let (offset, report) = match result.unwrap_or_else(|_| Err(refusal::outcome_unknown())) {
-            Err(refusal) if !operation.writes() && refusal == refusal::outcome_unknown() => {
+            Err(refusal) if !operation.writes() && refusal.is_outcome_unknown() => {
                 return Err(unavailable_error(refusal.into()));
             }
             result => result?,
@@ -246,7 +246,7 @@ impl HttpContext {
     ) -> Result<(YaktResponse, Arc<PublishedState>), HttpError> {
         match self.submit_write(request, caller).await {
             Ok(result) => Ok(result),
-            Err(WriteError::Refused(refusal)) if refusal != refusal::outcome_unknown() => {
+            Err(WriteError::Refused(refusal)) if !refusal.is_outcome_unknown() => {
                 Err(refusal.into())
             }
             Err(error) => Err(unavailable_error(error)),
@@ -315,7 +315,7 @@ fn to_http_result(result: Result<(), WriteError>) -> Result<(), HttpError> {
 fn unavailable_error(error: WriteError) -> HttpError {
     let text = match error {
         WriteError::Behind(_) => "This node is too far behind the leader.".into(),
-        WriteError::Refused(refusal) if refusal == refusal::outcome_unknown() => {
+        WriteError::Refused(refusal) if refusal.is_outcome_unknown() => {
             "The leader did not answer.".into()
         }
         WriteError::Refused(refusal) => refusal.text,

@@ -11,9 +11,11 @@ use futures::future::{Either, select};
 use kafka_protocol::error::ResponseError;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::peer_connection::PeerConnection;
 use super::peer_identities::PeerIdentities;
+use crate::quorum::encoding::peer_messages::request_version;
 use crate::quorum::fault_handler::FaultHandler;
 use crate::quorum::openraft_types::{Member, raft_node_id};
 use crate::quorum::publisher::Publisher;
@@ -30,7 +32,12 @@ const DEDICATED_MAX: usize = 4;
 /// Time limit for a connection to the leader. Requests for a new leader wait for a connection to a silent one, so it is short.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
 
-/// How long the leader may take for a response now. That depends on the measured times of disk and network.
+/// Longest wait for the next response of a node that still leads. It can have many writes in its queue.
+const BUSY_LEADER_WAIT_MAX: Duration = Duration::from_secs(60);
+/// While responses are late, the forwarder checks this often whether their node still leads.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long a node that no longer leads may take for a response. That depends on the measured times of disk and network.
 pub(crate) type TimeLimit = Box<dyn Fn() -> Duration + Send + Sync>;
 
 type ResponseSender = oneshot::Sender<Result<Bytes>>;
@@ -156,6 +163,8 @@ struct ForwardConnection {
     leader: Voter,
     connection: PeerConnection,
     in_flight: VecDeque<SentRequest>,
+    /// When the next response is late.
+    late_at: Instant,
 }
 
 struct SentRequest {
@@ -187,7 +196,8 @@ impl ForwarderTask {
     }
 
     async fn next_step(&mut self) -> ForwarderStep {
-        let Some(ForwardConnection { connection, in_flight, .. }) = &mut self.leader_connection
+        let Some(ForwardConnection { leader, connection, in_flight, late_at }) =
+            &mut self.leader_connection
         else {
             return ForwarderStep::Send(self.requests.recv().await);
         };
@@ -200,11 +210,26 @@ impl ForwarderTask {
                 Either::Right((request, _)) => ForwarderStep::Send(request),
             };
         };
-        connection.time_limit = (self.time_limit)();
         let request = (in_flight.len() < IN_FLIGHT_MAX).then(|| self.requests.recv());
-        match connection.receive_unless_interrupted(oldest_request.correlation_id, request).await {
+        let transfer =
+            connection.receive_unless_interrupted(oldest_request.correlation_id, request);
+        let end_of_leadership = async {
+            sleep_until(*late_at).await;
+            while current_leader(&self.publisher).is_ok_and(|current| current == *leader) {
+                sleep(LEADER_CHECK_INTERVAL).await;
+            }
+        };
+        let step = tokio::select! {
+            biased;
+            step = transfer => step,
+            () = end_of_leadership => Either::Right(Err(anyhow!("the leader does not answer"))),
+        };
+        match step {
             Either::Left(request) => ForwarderStep::Send(request),
-            Either::Right(response) => ForwarderStep::Response(response),
+            Either::Right(response) => {
+                *late_at = Instant::now() + (self.time_limit)();
+                ForwarderStep::Response(response)
+            }
         }
     }
 
@@ -216,9 +241,15 @@ impl ForwarderTask {
         if reply.is_closed() {
             return;
         }
+        let time_limit = (self.time_limit)();
         let error = match self.leader_connection().await {
-            Ok(ForwardConnection { connection, in_flight, .. }) => {
-                match connection.send_request(key, |out| out.extend_from_slice(&body)).await {
+            Ok(ForwardConnection { connection, in_flight, late_at, .. }) => {
+                if in_flight.is_empty() {
+                    *late_at = Instant::now() + time_limit;
+                }
+                match connection
+                    .begin_request(key, request_version(key), |out| out.extend_from_slice(&body))
+                {
                     Ok(correlation_id) => {
                         return in_flight
                             .push_back(SentRequest { correlation_id, response_sender: reply });
@@ -253,11 +284,15 @@ impl ForwarderTask {
             self.drop_connection(&anyhow!("the leader changed"));
         }
         while self.leader_connection.is_none() {
-            match connect_to_leader(&self.identities, &leader, (self.time_limit)()).await {
+            match connect_to_leader(&self.identities, &leader, BUSY_LEADER_WAIT_MAX).await {
                 Ok(connection) => {
                     let in_flight = VecDeque::new();
-                    self.leader_connection =
-                        Some(ForwardConnection { leader: leader.clone(), connection, in_flight });
+                    self.leader_connection = Some(ForwardConnection {
+                        leader: leader.clone(),
+                        connection,
+                        in_flight,
+                        late_at: Instant::now(),
+                    });
                 }
                 Err(error) => {
                     let previous_leader =
@@ -352,6 +387,20 @@ mod tests {
                 .expect_err("it is full")
                 .is::<Refusal>()
         );
+    }
+
+    #[tokio::test]
+    async fn request_waits_for_as_long_as_its_node_leads() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let publisher = publisher_with_leader(listener.local_addr().unwrap().port());
+        let (forwarder, mut task) = unstarted_forwarder(publisher.clone());
+        task.time_limit = Box::new(|| Duration::from_millis(1));
+        let task = tokio::spawn(task.run());
+        let mut response = std::pin::pin!(forwarder.queue_request(0, Bytes::new()));
+        assert!(tokio::time::timeout(4 * LEADER_CHECK_INTERVAL, &mut response).await.is_err());
+        publisher.edit_state(|state| state.quorum.leader = None);
+        assert_eq!(response.await.unwrap_err().to_string(), "the leader does not answer");
+        task.abort();
     }
 
     #[tokio::test]
