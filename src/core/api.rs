@@ -285,6 +285,9 @@ impl AnyResponse for EncodedResponse {
         out.extend_from_slice(body);
         Ok(())
     }
+    fn encoded_bytes(&self, _version: i16) -> Option<usize> {
+        self.0.as_ref().ok().map(Bytes::len)
+    }
     fn into_any(self: Box<Self>) -> Box<dyn Any> {
         self
     }

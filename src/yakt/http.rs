@@ -36,7 +36,6 @@ mod page_cursor;
 mod unread_body;
 mod site_check;
 mod size_measurement;
-mod turn_queue;
 mod unknown_routes;
 
 use std::collections::BTreeMap;
@@ -52,13 +51,13 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, delete, get, post, put};
 use futures::FutureExt;
-use tokio::runtime::{self, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::security::operator_token::{OperatorToken, TokenFiles};
 use crate::security::{ListenerSecurity, TokenValidator};
 use crate::system::sockets::BoundPort;
+use crate::system::worker_threads::WorkerThreads;
 use yakt_core::base::ids::ApiKey;
 use yakt_core::moves::report::MovesReport;
 use yakt_core::rules::access::authorize::AclOperation::{
@@ -571,39 +570,8 @@ pub struct HttpServer {
     /// The first listener with all routes, as the programs of this machine reach its socket.
     local_listener: Option<HttpListener>,
     token_files: Option<TokenFiles>,
-    _worker: Worker,
-}
-
-/// The thread that serves HTTP and nothing else, so that a slow response delays neither brokers nor
-/// elections.
-struct Worker(Option<Runtime>);
-
-impl Worker {
-    fn start() -> anyhow::Result<Self> {
-        let runtime = runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .thread_name("http")
-            .enable_all()
-            .build();
-        Ok(Self(Some(runtime.context("cannot start the HTTP thread")?)))
-    }
-
-    fn spawn<T: Send + 'static>(
-        &self,
-        task: impl Future<Output = T> + Send + 'static,
-    ) -> JoinHandle<T> {
-        let runtime = self.0.as_ref().expect("it goes when the worker is dropped");
-        runtime.spawn(task)
-    }
-}
-
-impl Drop for Worker {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.0.take() {
-            // This is dropped in a task, which must not block.
-            runtime.shutdown_background();
-        }
-    }
+    /// It serves HTTP and nothing else, so that a slow response delays neither brokers nor elections.
+    _worker: WorkerThreads,
 }
 
 impl HttpServer {
@@ -674,7 +642,7 @@ pub async fn start(
         0 => Router::new(),
         _ => api_router(context, authenticator()),
     };
-    let worker = Worker::start()?;
+    let worker = WorkerThreads::start("http", 1)?;
     let connection_share = connections::connection_share(listeners.len());
     for (index, (port, listener)) in ports.into_iter().zip(listeners).enumerate() {
         let router =
@@ -687,10 +655,10 @@ pub async fn start(
             connection_count: Arc::clone(&connection_count),
         });
         // The socket belongs to the runtime that serves it.
-        let listen_task = worker.spawn(async move { port.listen() });
+        let listen_task = worker.handle().spawn(async move { port.listen() });
         let socket = listen_task.await.context("the HTTP thread ended")??;
         addresses.push(socket.local_addr().context("a listener has no address")?);
-        tasks.push(worker.spawn(connections::serve_connections(
+        tasks.push(worker.handle().spawn(connections::serve_connections(
             socket,
             acceptor,
             connection_share,

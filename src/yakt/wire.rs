@@ -9,6 +9,7 @@
 //! | [`connection_limits`] | the open connections, and which one is closed at the limit |
 //! | [`connection_admission`] | the class of a new connection, and when the quotas apply to it |
 //! | [`connection_quotas`] | Kafka's limits for listeners and addresses, also from the dynamic configuration |
+//! | `connection_threads` | the threads on which a connection runs |
 //! | [`connection`] | bytes to frames, frames to requests, responses in order to bytes |
 //! | [`authentication`] [`pre_auth_responses`] [`session`] | authentication, and the principal of the connection |
 //! | [`identify_controller_by_certificate`] | whether the client is another controller, by the key of its certificate |
@@ -16,7 +17,7 @@
 //! | [`frame`] | length prefix, request and response headers |
 //! | [`dispatch`] [`classify_request`] | finds the API and its handler |
 //! | [`read_requests`] [`auto_create_missing_topics`] `internal_topic_requests` | answers from the published state; automatic creation of topics |
-//! | `read_turns` | the turns that keep many reads from delaying Raft |
+//! | `read_lines` | the lines in which reads of each size wait |
 //! | [`authorization`] [`authorize_controller_requests`] | whether the caller may send the request, as a client or as a controller |
 //! | [`pending_request`] [`outcome`] | a request in flight; the format of its response |
 //! | [`broker_watch`] | notices that the process of a broker has ended |
@@ -51,7 +52,8 @@ pub(crate) mod metadata_fetch;
 mod classify_request;
 pub(crate) mod outcome;
 pub(crate) mod read_requests;
-mod read_turns;
+mod read_lines;
+mod connection_threads;
 pub(crate) mod connection_limits;
 mod connection_admission;
 mod connection_quotas;

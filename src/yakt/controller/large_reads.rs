@@ -58,17 +58,7 @@ impl LargeReadQueue {
         &self,
         read_fn: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Refusal> {
-        self.run_after(async {}, read_fn).await
-    }
-
-    /// Works like `run`, but awaits `precondition` when the earlier reads have ended. Later ones wait meanwhile.
-    pub(crate) async fn run_after<T: Send + 'static>(
-        &self,
-        precondition: impl Future<Output = ()>,
-        read_fn: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Refusal> {
         let permit = self.permits().acquire_owned().await;
-        precondition.await;
         let task = spawn_blocking_on(self.thread.runtime(), move || {
             // Held until the read ends, even if the caller no longer waits.
             let _permit = permit;

@@ -12,36 +12,37 @@ use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
 use axum::http::{HeaderValue, header};
-use axum::response::Response;
 use futures::FutureExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
-use hyper::service::{Service, service_fn};
+use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::auth::authorization::ConnectionInfo;
 use super::connection_activity::ConnectionActivity;
+use super::held_responses::{HeldResponse, respond_with_memory};
 use super::open_connections::{OpenConnections, SHORT_CONNECTIONS_MAX, ShortConnection};
 use super::paced_body::{PacedBody, UnsentBytes};
-use super::turn_queue::{NextRequestTurn, TurnQueue};
 use super::unread_body::UnreadBody;
 use crate::http::open_connections::CONNECTIONS_MAX;
 use crate::security::ListenerSecurity;
 use crate::system::environment::{TcpListener, TcpStream};
 use crate::system::sockets::open_files::{ClientFiles, OpenFileBudget};
 use crate::system::sockets::{self, ConnectionStream};
+use crate::system::turn_queue::{ConnectionTurn, TurnQueue};
+use yakt_core::base::locks::lock;
 use yakt_core::base::metrics::Gauge;
 use yakt_core::settings::listeners::HttpListener;
 
@@ -169,12 +170,12 @@ async fn serve_connection(
     let shutdown = ShutdownSignal(stop.clone());
     let router = TowerToHyperService::new(acceptor.router.clone());
     let request_activity = Arc::clone(&activity);
-    let next_request_turn = Arc::new(NextRequestTurn::default());
+    let next_request_turn = Arc::new(Mutex::new(ConnectionTurn::default()));
     let turn_for_responses = Arc::clone(&next_request_turn);
     let unsent_bytes = Arc::new(UnsentBytes::default());
     let unsent_for_responses = Arc::clone(&unsent_bytes);
-    let close = Arc::new(Notify::new());
-    let close_for_responses = Arc::clone(&close);
+    let held_response = Arc::new(HeldResponse::default());
+    let held_for_responses = Arc::clone(&held_response);
     let unread_body = UnreadBody::default();
     let unread_for_requests = unread_body.clone();
     let service = service_fn(move |request: Request<Incoming>| {
@@ -183,15 +184,15 @@ async fn serve_connection(
         request.extensions_mut().insert(Arc::clone(&connection_info));
         request.extensions_mut().insert(shutdown.clone());
         short_connection.clone().map(|marker| request.extensions_mut().insert(marker));
-        let response = router.call(request);
+        let response = respond_with_memory(&router, request);
         let request = request_activity.begin_request();
         let next_request_turn = Arc::clone(&turn_for_responses);
         let unsent_bytes = Arc::clone(&unsent_for_responses);
-        let close = Arc::clone(&close_for_responses);
+        let held_response = Arc::clone(&held_for_responses);
         let (short_connection, shutdown) = (short_connection.clone(), shutdown.clone());
-        response.map(move |Ok(mut response): Result<Response, Infallible>| {
+        response.map(move |(mut response, reservation)| {
             if let Some(queue) = response.extensions().get::<TurnQueue>() {
-                next_request_turn.enqueue(queue);
+                lock(&next_request_turn).enqueue(queue);
             }
             if shutdown.is_set()
                 || unread_body.exists()
@@ -201,12 +202,11 @@ async fn serve_connection(
                     .headers_mut()
                     .insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
-            let content_type = response.headers().get(header::CONTENT_TYPE);
-            let has_shared_pieces = content_type.is_some_and(|it| it == "text/event-stream");
+            reservation.iter().for_each(|reservation| held_response.begin(reservation));
             Ok::<_, Infallible>(response.map(|body| PacedBody {
                 body,
                 unsent_bytes,
-                close: (!has_shared_pieces).then_some(close),
+                reservation,
                 _request: request,
             }))
         })
@@ -222,6 +222,7 @@ async fn serve_connection(
         activity: Arc::clone(&activity),
         next_request_turn,
         unsent_bytes,
+        held_response,
     };
     let result = {
         let connection = http1::Builder::new()
@@ -237,10 +238,6 @@ async fn serve_connection(
                 connection.await
             }
             result = connection.as_mut() => result,
-            () = close.notified() => {
-                tracing::debug!(%peer, "an HTTP connection was closed, because unread responses take too much memory");
-                return;
-            }
             () = activity.wait_until_expired() => return,
         }
     };
@@ -256,8 +253,10 @@ struct IdentifiedStream {
     acceptor: Arc<HttpAcceptor>,
     connection_info: Arc<ConnectionInfo>,
     activity: Arc<ConnectionActivity>,
-    next_request_turn: Arc<NextRequestTurn>,
+    /// Programs poll again at once, and reading a poll costs more than answering it. So a change first reaches all waiting polls.
+    next_request_turn: Arc<Mutex<ConnectionTurn>>,
     unsent_bytes: Arc<UnsentBytes>,
+    held_response: Arc<HeldResponse>,
 }
 
 impl AsyncRead for IdentifiedStream {
@@ -268,7 +267,7 @@ impl AsyncRead for IdentifiedStream {
     ) -> Poll<io::Result<()>> {
         let Self { stream, acceptor, connection_info, activity, next_request_turn, .. } =
             self.get_mut();
-        ready!(next_request_turn.poll_turn(cx));
+        ready!(lock(next_request_turn).poll_turn(cx));
         let read_result = ready!(Pin::new(&mut *stream).poll_read(cx, buffer));
         activity.note_read();
         if let (Some(tls), Some(certificates)) = (&acceptor.security.tls, stream.certificates()) {
@@ -284,7 +283,7 @@ impl AsyncWrite for IdentifiedStream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.get_mut().stream).poll_write(cx, bytes)
+        self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -292,7 +291,9 @@ impl AsyncWrite for IdentifiedStream {
         cx: &mut Context<'_>,
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.get_mut().stream).poll_write_vectored(cx, parts)
+        let Self { stream, held_response, connection_info, .. } = self.get_mut();
+        let result = Pin::new(stream).poll_write_vectored(cx, parts);
+        held_response.check_write(result, &connection_info.client_host, cx)
     }
 
     /// Otherwise hyper copies each body into a buffer of the connection, which never shrinks.
@@ -301,7 +302,8 @@ impl AsyncWrite for IdentifiedStream {
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Self { stream, activity, unsent_bytes, .. } = self.get_mut();
+        let Self { stream, activity, unsent_bytes, held_response, .. } = self.get_mut();
+        held_response.release_if_sent();
         let flush_result = ready!(Pin::new(stream).poll_flush(cx));
         activity.note_flush();
         unsent_bytes.note_flush();

@@ -18,6 +18,7 @@ use futures::{FutureExt, Stream, StreamExt, stream};
 use serde::Serialize;
 use serde_json::Value;
 
+use super::held_responses::HeldBytes;
 use super::history::state_at::PinnedState;
 use super::history::work_queue::{ListQueue, WorkQueue};
 use super::response::HttpError;
@@ -30,6 +31,9 @@ const RESPONSE_BYTES_MAX: usize = 256 * 1024 * 1024;
 const BYTES_PER_ITEM: usize = 4;
 /// The header that says where the next part begins, like `next` in JSON; absent: there is no more.
 const NEXT: HeaderName = HeaderName::from_static("yakt-next");
+
+/// What a page of the history counts as in the memory for responses, because its size is not known beforehand.
+const STREAMED_PAGE_BYTES: usize = 2 * 1024 * 1024;
 
 /// The end of a file that lacks rows.
 const INCOMPLETE_ROW: &str = "ERROR: this file is incomplete\r\n";
@@ -192,6 +196,7 @@ impl CsvFormat {
                 .extend(next.and_then(|next| Some((NEXT, HeaderValue::from_str(&next).ok()?))));
             return Ok(Response::from_parts(parts, Body::from(text)));
         }
+        parts.extensions.insert(HeldBytes(text.len()));
         let queue = queue.for_download();
         request.extensions.insert(ListQueue(queue.clone()));
         let later_pages = stream::try_unfold(next, move |next| {
@@ -240,7 +245,12 @@ impl CsvFormat {
             let page = page.map_err(|error| anyhow!("{error}"))?;
             self.write_csv(&serde_json::to_value(page)?, index == 0)
         });
-        ([(header::CONTENT_TYPE, CONTENT_TYPE)], body_of_pages(text)).into_response()
+        (
+            [(header::CONTENT_TYPE, CONTENT_TYPE)],
+            Extension(HeldBytes(STREAMED_PAGE_BYTES)),
+            body_of_pages(text),
+        )
+            .into_response()
     }
 
     fn write_csv(&self, json: &Value, has_header: bool) -> anyhow::Result<Vec<u8>> {

@@ -1,110 +1,108 @@
-//! Limits the memory of responses that clients have not read yet.
-//!
-//! Most responses are created in one piece, which stays in memory until the socket has taken its last byte. If these pieces
-//! together exceed the limit, the connections with the oldest ones are closed. Refusing new responses instead would let clients
-//! that never read lock out those that do.
+//! Gives each large HTTP response its part of the [`ResponseMemory`].
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::convert::Infallible;
+use std::io;
+use std::sync::Mutex;
+use std::task::{Context, Poll};
+use std::time::Duration;
 
-use bytes::Bytes;
-use tokio::sync::Notify;
+use axum::Router;
+use axum::body::{Body, HttpBody};
+use axum::extract::Request;
+use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse, Response};
+use futures::FutureExt;
+use hyper::service::Service;
+use hyper_util::service::TowerToHyperService;
+use tokio::time::timeout;
 
-use super::response::CHUNK_BYTES;
+use super::response::HttpError;
+use crate::system::response_memory::{
+    ReadRate, Reservation, ResponseMemory, SMALL_RESPONSE_BYTES_MAX,
+};
 use yakt_core::base::locks::lock;
 
-/// The limit for all listeners together. A single larger response is still sent.
-const HELD_BYTES_MAX: usize = 256 * 1024 * 1024;
-/// Pieces up to this size are not counted. Most responses that are written as the client reads have no larger ones.
-const UNCOUNTED_BYTES_MAX: usize = CHUNK_BYTES;
+/// Longest wait for memory. Proxies give up after 50 seconds.
+const MEMORY_WAIT_MAX: Duration = Duration::from_secs(45);
+/// These routes send small pieces. A copy of their requests would take memory for as long as they wait.
+const WAITING_ROUTES: [&str; 2] = ["/v1/deltas", "/v1/watch"];
 
-pub(super) static HELD_RESPONSES: HeldResponses = HeldResponses::new(HELD_BYTES_MAX);
+/// The extension of a response that is sent as a stream, but holds this many bytes at a time.
+#[derive(Clone, Copy)]
+pub(super) struct HeldBytes(pub(super) usize);
 
-/// The large pieces of responses that are in memory.
-pub(super) struct HeldResponses {
-    bytes_max: usize,
-    pieces: Mutex<HeldPieces>,
+/// The extension of a response to another method than GET that has changed nothing, so that a refusal can replace it.
+#[derive(Clone, Copy)]
+pub(super) struct HasNoEffect;
+
+type ReservedResponse = (Response, Option<Reservation>);
+
+/// Answers a request. If memory is short, a GET waits and is answered again, and another read is refused. The response to a
+/// write is always sent.
+pub(super) fn respond_with_memory(
+    router: &TowerToHyperService<Router>,
+    request: Request,
+) -> impl Future<Output = ReservedResponse> + use<> {
+    let (parts, body) = request.into_parts();
+    let is_repeatable = parts.method == Method::GET && !WAITING_ROUTES.contains(&parts.uri.path());
+    let repetition = is_repeatable.then(|| Box::new((router.clone(), parts.clone())));
+    router.call(Request::from_parts(parts, body)).then(
+        async |Ok(response): Result<Response, Infallible>| {
+            let declared_bytes = response.extensions().get().map(|HeldBytes(bytes)| *bytes);
+            let bytes =
+                declared_bytes.unwrap_or_else(|| response.body().size_hint().lower() as usize);
+            if bytes <= SMALL_RESPONSE_BYTES_MAX {
+                return (response, None);
+            }
+            let memory = ResponseMemory::of_process();
+            let reservation = memory.try_reserve(bytes);
+            let may_wait =
+                repetition.is_some() || response.extensions().get::<HasNoEffect>().is_some();
+            if reservation.is_some() || !may_wait {
+                return (response, reservation);
+            }
+            drop(response);
+            Box::pin(async move {
+                if let Some((router, parts)) = repetition.map(|repetition| *repetition)
+                    && let Ok(reservation) = timeout(MEMORY_WAIT_MAX, memory.reserve(bytes)).await
+                {
+                    let Ok(response) = router.call(Request::from_parts(parts, Body::empty())).await;
+                    return (response, Some(reservation));
+                }
+                let text =
+                    "Other clients have not read their large responses yet. Try again later.";
+                (HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text).into_response(), None)
+            })
+            .await
+        },
+    )
 }
 
-struct HeldPieces {
-    total_bytes: usize,
-    next_number: u64,
-    /// The size of each piece and the signal that closes its connection, oldest first. A connection has about one.
-    by_number: BTreeMap<u64, (usize, Arc<Notify>)>,
-}
+/// The large response that a connection sends, and how fast its client reads it.
+#[derive(Default)]
+pub(super) struct HeldResponse(Mutex<Option<(Reservation, ReadRate)>>);
 
-impl HeldResponses {
-    const fn new(bytes_max: usize) -> Self {
-        let pieces = HeldPieces { total_bytes: 0, next_number: 0, by_number: BTreeMap::new() };
-        Self { bytes_max, pieces: Mutex::new(pieces) }
+impl HeldResponse {
+    pub(super) fn begin(&self, reservation: &Reservation) {
+        *lock(&self.0) = Some((reservation.clone(), ReadRate::default()));
     }
 
-    /// Returns the same bytes, which count until they are dropped. `close` is notified if they must make room for newer ones.
-    pub(super) fn hold(&'static self, bytes: Bytes, close: &Arc<Notify>) -> Bytes {
-        if bytes.len() <= UNCOUNTED_BYTES_MAX {
-            return bytes;
+    /// Frees the memory if the socket has taken the last byte of the response.
+    pub(super) fn release_if_sent(&self) {
+        lock(&self.0).take_if(|(reservation, _)| !reservation.is_shared());
+    }
+
+    /// Returns the result of a write, or an error if the client is too slow.
+    pub(super) fn check_write(
+        &self,
+        result: Poll<io::Result<usize>>,
+        client_host: &str,
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<usize>> {
+        let Some((_, read_rate)) = &mut *lock(&self.0) else { return result };
+        if read_rate.note_write(&result, ResponseMemory::of_process(), client_host, cx) {
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
-        let pieces = &mut *lock(&self.pieces);
-        pieces.total_bytes += bytes.len();
-        while pieces.total_bytes > self.bytes_max
-            && let Some((_, (oldest_bytes, close_oldest))) = pieces.by_number.pop_first()
-        {
-            pieces.total_bytes -= oldest_bytes;
-            close_oldest.notify_one();
-        }
-        let number = pieces.next_number;
-        pieces.next_number += 1;
-        pieces.by_number.insert(number, (bytes.len(), Arc::clone(close)));
-        Bytes::from_owner(HeldPiece { bytes, number, responses: self })
-    }
-}
-
-struct HeldPiece {
-    bytes: Bytes,
-    number: u64,
-    responses: &'static HeldResponses,
-}
-
-impl AsRef<[u8]> for HeldPiece {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-impl Drop for HeldPiece {
-    fn drop(&mut self) {
-        let mut pieces = lock(&self.responses.pieces);
-        if let Some((bytes, _)) = pieces.by_number.remove(&self.number) {
-            pieces.total_bytes -= bytes;
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures::FutureExt;
-
-    use super::*;
-
-    #[test]
-    fn oldest_unread_responses_make_room() {
-        const PIECE: usize = UNCOUNTED_BYTES_MAX + 1;
-        static RESPONSES: HeldResponses = HeldResponses::new(2 * PIECE);
-        let connections: [Arc<Notify>; 6] = Default::default();
-        let hold = |index: usize, size| RESPONSES.hold(vec![0; size].into(), &connections[index]);
-        let newly_closed = || -> Vec<usize> {
-            (0..6).filter(|index| connections[*index].notified().now_or_never().is_some()).collect()
-        };
-        let _small = hold(0, UNCOUNTED_BYTES_MAX);
-        let oldest = hold(1, PIECE);
-        drop(hold(2, PIECE));
-        let _second = hold(3, PIECE);
-        assert_eq!(newly_closed(), [0; 0]);
-        let _third = hold(4, PIECE);
-        assert_eq!(newly_closed(), [1]);
-        drop(oldest);
-        let _beyond_the_limit = hold(5, 3 * PIECE);
-        assert_eq!(newly_closed(), [3, 4]);
-        assert_eq!(lock(&RESPONSES.pieces).total_bytes, 3 * PIECE);
+        result
     }
 }

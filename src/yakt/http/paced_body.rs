@@ -9,10 +9,9 @@ use std::task::{Context, Poll, Waker, ready};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
-use tokio::sync::Notify;
 
 use super::connection_activity::RequestInProgress;
-use super::held_responses::HELD_RESPONSES;
+use crate::system::response_memory::Reservation;
 use yakt_core::base::locks::lock;
 
 /// Pieces are written together up to this size, so that a short response takes one system call.
@@ -43,8 +42,8 @@ impl UnsentBytes {
 pub(super) struct PacedBody {
     pub(super) body: axum::body::Body,
     pub(super) unsent_bytes: Arc<UnsentBytes>,
-    /// Closes the connection if its large pieces must make room. `None`: other connections share the pieces.
-    pub(super) close: Option<Arc<Notify>>,
+    /// The memory of a large response, which its pieces keep until they are sent.
+    pub(super) reservation: Option<Reservation>,
     /// hyper drops a body when it has its last piece, which ends the request.
     pub(super) _request: RequestInProgress,
 }
@@ -62,8 +61,8 @@ impl Body for PacedBody {
         if let Some(Ok(frame)) = &frame {
             lock(&self.unsent_bytes.0).0 += frame.data_ref().map_or(0, Bytes::len);
         }
-        let hold = |piece| match &self.close {
-            Some(close) => HELD_RESPONSES.hold(piece, close),
+        let hold = |piece| match &self.reservation {
+            Some(reservation) => reservation.hold(piece),
             None => piece,
         };
         Poll::Ready(frame.map(|frame| frame.map(|frame| frame.map_data(hold))))
@@ -93,7 +92,7 @@ mod tests {
         let mut body = PacedBody {
             body: axum::body::Body::from_stream(futures::stream::iter(pieces)),
             unsent_bytes: Arc::clone(&unsent_bytes),
-            close: None,
+            reservation: None,
             _request: Arc::new(ConnectionActivity::new()).begin_request(),
         };
         let mut context = Context::from_waker(Waker::noop());

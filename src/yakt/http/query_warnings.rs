@@ -9,6 +9,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::StreamExt;
 
+use super::held_responses::HeldBytes;
 use yakt_core::base::locks::lock;
 use yakt_core::base::text::escaping::escape_line;
 
@@ -71,6 +72,8 @@ impl QueryWarnings {
             }
             None => headers.remove(header::CONTENT_LENGTH),
         };
+        let held_bytes = response.body().size_hint().lower() as usize;
+        response.extensions_mut().get_or_insert(HeldBytes(held_bytes));
         let mut prefix = Some(prefix);
         let prepend = move |chunk: Result<Bytes, axum::Error>| {
             chunk.map(|chunk| match prefix.take() {

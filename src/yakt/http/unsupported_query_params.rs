@@ -5,10 +5,12 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
+use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::deferred_response;
+use super::held_responses::HasNoEffect;
 use super::history::change_filter::ChangeFilter;
 use super::query_parameters::{Parameter, ParameterKind};
 use super::query_warnings::QueryWarnings;
@@ -56,8 +58,15 @@ impl QueryCheck {
         {
             warnings.add(UNCONFIRMED_WARNING.to_owned());
         }
+        let is_dry_run =
+            parse_parameters(query).any(|(name, value)| name == DRY_RUN && value == "true");
+        let has_no_effect =
+            request.method() != Method::GET && (!check.is_write_route || is_dry_run);
         request.extensions_mut().insert(warnings.clone());
-        deferred_response::map(next_handler.run(request).await, move |response| {
+        deferred_response::map(next_handler.run(request).await, move |mut response| {
+            if has_no_effect {
+                response.extensions_mut().insert(HasNoEffect);
+            }
             warnings.add_to_response(response, check.is_v1_route)
         })
     }

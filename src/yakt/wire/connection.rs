@@ -12,7 +12,7 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::future::Future;
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
@@ -27,20 +27,26 @@ use tokio::task::yield_now;
 use tokio::time::{Sleep, sleep};
 
 use crate::security;
+use crate::system::environment::spawn_on;
+use crate::system::response_memory::{ReadRate, SMALL_RESPONSE_BYTES_MAX};
 use crate::system::sockets::ConnectionStream;
+use crate::system::turn_queue::{ConnectionTurn, ROUND_ITEMS_MAX};
 use yakt_core::base::metrics::CloseReason;
 
 use super::authentication;
 use super::authentication::{AuthStep, ConnectionAuthenticator};
 use super::connection_admission::ConnectionAdmission;
 use super::connection_limits::{ConnectionClass, ConnectionCommand};
+use super::connection_threads::{
+    self, ConnectionThreads, NextRequest, SHORT_REQUEST_BYTES_MAX, ThreadGroup,
+};
 use super::context::WireContext;
 use super::dispatch::Dispatcher;
 use super::frame::{FrameBuffer, set_frame_length};
 use super::memory_budget::{RequesterKind, memory_class};
 use super::outcome::RequestOutcome;
 use super::pending_request::PendingRequest;
-use super::read_turns::{ConnectionTurn, ROUND_ITEMS_MAX, request_items};
+use super::read_lines::request_items;
 use super::session::ClientSession;
 
 /// Most requests in flight on one connection.
@@ -56,8 +62,6 @@ const SENT_BYTES_PER_ITEM: usize = BYTES_PER_POLL_MAX / ROUND_ITEMS_MAX;
 /// A connection closes if it takes no byte of a fetch's records for this time, because other fetches need their memory.
 /// Brokers give up much earlier.
 const FETCH_STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// A longer request is checked and decoded only in its turn.
-const SHORT_REQUEST_BYTES_MAX: usize = 4 * 1024;
 /// Most bytes read at once.
 const READ_BYTES: usize = 64 * 1024;
 /// Each time that so many bytes of a request have arrived, the connection is not idle.
@@ -75,7 +79,7 @@ thread_local! {
     static SPARE_BUFFER: RefCell<BytesMut> = RefCell::default();
 }
 
-/// A connection. The future returns the reason for its end.
+/// A connection.
 pub(crate) struct ConnectionTask {
     stream: ConnectionStream,
     /// TLS and SASL authentication; `None` if the listener requires none.
@@ -83,13 +87,20 @@ pub(crate) struct ConnectionTask {
     admission: ConnectionAdmission,
     session: ClientSession,
     dispatcher: Arc<Dispatcher>,
+    threads: Arc<ConnectionThreads>,
+    /// Where it runs, and where its next request must run.
+    group: ThreadGroup,
+    next_group: ThreadGroup,
+    was_last_request_write: bool,
+    /// Whether the first part of a TLS handshake has had its turn.
+    has_begun_handshake: bool,
     read_buffer: FrameBuffer,
     in_flight: VecDeque<PendingRequest>,
     /// The bytes to send before `write_buffer`: earlier output that ends with a header, and the large body of that response.
     large_response: Option<Chain<Bytes, Bytes>>,
-    /// Whether `large_response` is for a client, and is therefore sent in turns.
-    is_sent_in_turns: bool,
-    /// The turn for the next part of such a response, or for a long request.
+    /// Set if `large_response` is for a client, and is therefore sent in turns.
+    read_rate: Option<ReadRate>,
+    /// The turn for the next part of such a response, for a long request, or for the handshake.
     turn: ConnectionTurn,
     /// Runs while `large_response` holds the records of a fetch.
     stall_timer: Option<Pin<Box<Sleep>>>,
@@ -113,6 +124,7 @@ impl ConnectionTask {
         admission: ConnectionAdmission,
         session: ClientSession,
         dispatcher: Arc<Dispatcher>,
+        threads: Arc<ConnectionThreads>,
     ) -> Self {
         Self {
             stream,
@@ -120,10 +132,15 @@ impl ConnectionTask {
             admission,
             session,
             dispatcher,
+            threads,
+            group: ThreadGroup::Logins,
+            next_group: ThreadGroup::Logins,
+            was_last_request_write: false,
+            has_begun_handshake: false,
             read_buffer: FrameBuffer::default(),
             in_flight: VecDeque::new(),
             large_response: None,
-            is_sent_in_turns: false,
+            read_rate: None,
             turn: ConnectionTurn::default(),
             stall_timer: None,
             write_buffer: BytesMut::new(),
@@ -135,14 +152,47 @@ impl ConnectionTask {
         }
     }
 
+    /// Runs the connection in a task of its group of threads, until it moves on or ends.
+    pub(super) fn spawn(mut self: Box<Self>) {
+        let threads = self.threads.handle(self.next_group).clone();
+        spawn_on(&threads, async move {
+            if std::mem::replace(&mut self.group, self.next_group) != self.group {
+                self.stream.move_to_current_runtime();
+            }
+            let Some(reason) = poll_fn(|cx| self.poll_end(cx)).await else { return self.spawn() };
+            let (peer, metrics) =
+                (self.session.peer_address, Arc::clone(&self.dispatcher.context.metrics));
+            drop(self);
+            tracing::debug!(%peer, why = ?reason, "connection closed");
+            metrics.connection_closed(reason);
+        });
+    }
+
+    /// Ready with the reason for the end of the connection; `None`: it moves to other threads.
+    fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<Option<CloseReason>> {
+        let Err(reason) = self.process_io(cx) else {
+            return if self.next_group == self.group { Poll::Pending } else { Poll::Ready(None) };
+        };
+        if let ConnectionStream::Tls(stream) = &mut self.stream {
+            // Sends TLS's close_notify if the socket takes it now.
+            let _ = pin!(stream).poll_shutdown(cx);
+        }
+        if let Some(heartbeats) = &mut self.session.heartbeat_connection {
+            heartbeats.set_close_reason(reason);
+        }
+        Poll::Ready(Some(reason))
+    }
+
     /// Makes all possible progress. An error is the reason why the connection closes now.
     fn process_io(&mut self, cx: &mut Context<'_>) -> Result<(), CloseReason> {
         self.apply_command(cx)?;
         self.mute_future.take_if(|mute_future| mute_future.as_mut().poll(cx).is_ready());
-        self.turn.advance(cx);
         let mut sent_bytes = 0;
         loop {
             self.begin_requests(cx);
+            if self.next_group != self.group {
+                return Ok(());
+            }
             let has_responded = self.finish_requests(cx);
             let written_bytes = self.write_to_socket(cx)?;
             if written_bytes > 0 {
@@ -269,12 +319,16 @@ impl ConnectionTask {
             && self.mute_future.is_none()
             && self.in_flight.len() < IN_FLIGHT_MAX
         {
+            // A client that logs in again first leaves the threads of the quorum.
+            if self.group == ThreadGroup::Quorum && self.must_move() {
+                break;
+            }
             let may_begin = match self.continue_authentication(cx) {
                 Ok(true) => self.continue_admission(cx),
                 authentication => authentication,
             };
             match may_begin {
-                Ok(true) if self.take_turn_for_request(cx) => {}
+                Ok(true) if !self.must_move() && self.take_turn_for_request(cx) => {}
                 Ok(_) => break,
                 Err(reason) => {
                     self.stop_reading_with_error(reason);
@@ -293,18 +347,68 @@ impl ConnectionTask {
                         .map(Some)
                 });
             match result {
-                Ok(Some(request)) => self.in_flight.push_back(request),
+                Ok(Some(request)) => {
+                    self.was_last_request_write = connection_threads::is_write(request.api_key);
+                    self.in_flight.push_back(request);
+                }
                 Ok(None) => break,
                 Err(reason) => self.stop_reading_with_error(reason),
             }
         }
     }
 
+    /// Whether the next request belongs to other threads, which are then `next_group`.
+    fn must_move(&mut self) -> bool {
+        let Some((key, length)) =
+            self.read_buffer.key().zip(self.read_buffer.announced_frame_len())
+        else {
+            return false;
+        };
+        let class = self.session.permit.class();
+        let request = NextRequest {
+            key,
+            is_short: length <= SHORT_REQUEST_BYTES_MAX,
+            class,
+            is_admitted_client: class == ConnectionClass::Client && self.admission.is_admitted(),
+            follows_write: self.was_last_request_write,
+        };
+        let Some(group) = request.thread_group().filter(|group| *group != self.group) else {
+            return false;
+        };
+        if group == ThreadGroup::Quorum {
+            // A read that has begun ends here.
+            let is_reading = self.large_response.is_some()
+                || self
+                    .in_flight
+                    .iter()
+                    .any(|request| !connection_threads::is_write(request.api_key));
+            if is_reading && self.group == ThreadGroup::Clients {
+                return false;
+            }
+            if class != ConnectionClass::Client {
+                self.threads.note_node_address(self.session.peer_address);
+            }
+        }
+        self.next_group = group;
+        true
+    }
+
+    /// Whether the socket may be read. The first part of a TLS handshake needs a turn.
+    fn take_turn_for_handshake(&mut self, cx: &mut Context<'_>) -> bool {
+        if !self.has_begun_handshake && self.stream.is_handshaking() {
+            let line = self.threads.handshake_line(self.session.peer_address);
+            self.has_begun_handshake =
+                self.stream.has_handshake_input(cx) && self.turn.take(line, ROUND_ITEMS_MAX, cx);
+            return self.has_begun_handshake;
+        }
+        true
+    }
+
     /// Whether the next request may be decoded now. Only a long request needs a turn for that.
     fn take_turn_for_request(&mut self, cx: &mut Context<'_>) -> bool {
         match self.read_buffer.complete_frame_len().zip(self.read_buffer.key()) {
             Some((length, key)) if length > SHORT_REQUEST_BYTES_MAX => {
-                let turns = self.dispatcher.reads.lines().line_for_long_request(key);
+                let turns = self.dispatcher.reads.lines().line_for_long_request(key, self.group);
                 turns.is_none_or(|turns| self.turn.take(turns, request_items(length), cx))
             }
             _ => true,
@@ -330,7 +434,10 @@ impl ConnectionTask {
             && self.write_buffer.len() < OUT_BYTES_MAX
             && let Some(first_request) = self.in_flight.front_mut()
         {
-            let Poll::Ready(mut outcome) = first_request.poll(&self.dispatcher, &self.session, cx)
+            let read_threads = (self.group != ThreadGroup::Clients)
+                .then(|| self.threads.handle(ThreadGroup::Clients));
+            let Poll::Ready(mut outcome) =
+                first_request.poll(&self.dispatcher, &self.session, read_threads, cx)
             else {
                 self.in_flight.iter_mut().skip(1).for_each(|request| request.poll_ahead(cx));
                 break;
@@ -353,20 +460,16 @@ impl ConnectionTask {
             if requester == RequesterKind::Client && request.exceeds_memory_budget(&outcome) {
                 outcome = RequestOutcome::Close(CloseReason::Memory);
             }
-            let large_body = request.take_large_body(&mut outcome, OUT_BYTES_MAX);
+            let large_body = request.take_large_body(&mut outcome, SMALL_RESPONSE_BYTES_MAX);
             let finish_result =
                 request.finish(&outcome, metrics, clock.ticks(), &mut self.write_buffer);
             let queue_result = finish_result.and_then(|throttle_time| {
-                self.charge_response_memory(
-                    response_start,
-                    large_body.as_ref().map_or(0, |(body, _)| body.len()),
-                    requester,
-                )?;
+                self.charge_response_memory(response_start, requester)?;
                 if let Some((body, tail)) = large_body {
                     let following_bytes = body.len().saturating_add(tail.len());
                     set_frame_length(&mut self.write_buffer, response_start, following_bytes);
                     self.large_response = Some(self.write_buffer.split().freeze().chain(body));
-                    self.is_sent_in_turns = requester == RequesterKind::Client;
+                    self.read_rate = (requester == RequesterKind::Client).then(ReadRate::default);
                     self.write_buffer.extend_from_slice(&tail);
                     // Only the records of a fetch have a tail.
                     self.stall_timer =
@@ -384,7 +487,7 @@ impl ConnectionTask {
             }
         }
         if self.large_response.is_some() || self.write_buffer.len() >= OUT_BYTES_MAX {
-            // A request may have its turn in a line of reads. Other clients wait until it is polled.
+            // A request may hold the place of a running read. Other clients wait until it is polled.
             self.in_flight.iter_mut().for_each(|request| request.poll_ahead(cx));
         }
         if self.in_flight.is_empty() {
@@ -393,20 +496,18 @@ impl ConnectionTask {
         has_responded
     }
 
-    /// Charges large unsent responses of a client to the memory budget. If there is not enough memory, the
+    /// Charges the buffered responses of a client to the memory budget; a large read has its memory already. If there is not enough memory, the
     /// response after `response_start` is dropped and the connection closes. Brokers and controllers are not charged:
     /// their responses are limited, and a thousand brokers that start together must all get one.
     fn charge_response_memory(
         &mut self,
         response_start: usize,
-        large_body_bytes: usize,
         requester: RequesterKind,
     ) -> Result<(), CloseReason> {
         if requester == RequesterKind::Node {
             return Ok(());
         }
-        let excess =
-            self.write_buffer.len().saturating_add(large_body_bytes).saturating_sub(OUT_BYTES_MAX);
+        let excess = self.write_buffer.len().saturating_sub(OUT_BYTES_MAX);
         let additional = excess.saturating_sub(self.charged_bytes);
         if additional > 0 && !self.session.memory.take(additional, requester) {
             self.write_buffer.truncate(response_start);
@@ -446,7 +547,8 @@ impl ConnectionTask {
                     let (head, body) = (response.first_ref(), response.last_ref());
                     let part = body.get(..BYTES_PER_POLL_MAX).unwrap_or(body);
                     let turns = &self.dispatcher.reads.lines().long_responses;
-                    if self.is_sent_in_turns
+                    if self.read_rate.is_some()
+                        && self.group == ThreadGroup::Clients
                         && !self.turn.take(turns, part.len() / SENT_BYTES_PER_ITEM, cx)
                     {
                         return Ok(written_bytes);
@@ -455,13 +557,16 @@ impl ConnectionTask {
                     pin!(&mut self.stream).poll_write_vectored(cx, &parts)
                 }
             };
+            self.check_read_rate(&write_result, cx)?;
             match write_result {
                 Poll::Ready(Ok(sent_bytes)) if sent_bytes > 0 => {
                     match &mut self.large_response {
                         Some(response) => response.advance(sent_bytes),
                         None => self.write_buffer.advance(sent_bytes),
                     }
-                    self.large_response.take_if(|response| !response.has_remaining());
+                    if self.large_response.take_if(|response| !response.has_remaining()).is_some() {
+                        self.read_rate = None;
+                    }
                     written_bytes = sent_bytes.saturating_add(written_bytes);
                 }
                 Poll::Ready(Err(error)) if is_closed_by_client(&error) => {
@@ -485,6 +590,20 @@ impl ConnectionTask {
         Ok(written_bytes)
     }
 
+    /// Closes the connection of a client that takes its large response too slowly.
+    fn check_read_rate(
+        &mut self,
+        write_result: &Poll<io::Result<usize>>,
+        cx: &mut Context<'_>,
+    ) -> Result<(), CloseReason> {
+        let (memory, client) = (&self.dispatcher.budget.responses, self.session.peer_address);
+        let is_too_slow = self
+            .read_rate
+            .as_mut()
+            .is_some_and(|rate| rate.note_write(write_result, memory, client, cx));
+        if is_too_slow { Err(CloseReason::Memory) } else { Ok(()) }
+    }
+
     /// Reads once if there is capacity, and no complete request waits. Returns whether anything was read.
     fn read_from_socket(&mut self, cx: &mut Context<'_>) -> Result<bool, CloseReason> {
         if self.close_reason.is_some()
@@ -492,6 +611,7 @@ impl ConnectionTask {
             || self.read_buffer.has_frame()
             || self.in_flight.len() >= IN_FLIGHT_MAX
             || self.unsent_bytes() >= OUT_BYTES_MAX
+            || !self.take_turn_for_handshake(cx)
         {
             return Ok(false);
         }
@@ -545,22 +665,5 @@ fn is_closed_by_client(error: &io::Error) -> bool {
 fn recycle_buffer(mut out: BytesMut) {
     if !out.try_reclaim(SPARE_BYTES_MAX + 1) {
         SPARE_BUFFER.set(out);
-    }
-}
-
-impl Future for ConnectionTask {
-    type Output = CloseReason;
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<CloseReason> {
-        let connection = self.get_mut();
-        let Err(reason) = connection.process_io(cx) else { return Poll::Pending };
-        if let ConnectionStream::Tls(stream) = &mut connection.stream {
-            // Sends TLS's close_notify if the socket takes it now.
-            let _ = pin!(stream).poll_shutdown(cx);
-        }
-        if let Some(heartbeats) = &mut connection.session.heartbeat_connection {
-            heartbeats.set_close_reason(reason);
-        }
-        Poll::Ready(reason)
     }
 }

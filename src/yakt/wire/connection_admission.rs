@@ -53,6 +53,11 @@ impl ConnectionAdmission {
         }
     }
 
+    /// Whether the connection has shown itself a client's.
+    pub(super) fn is_admitted(&self) -> bool {
+        self.is_admitted
+    }
+
     /// Called before each attempt to take a request from `inbox`. Returns what the request has to wait for. An error
     /// closes the connection.
     pub(super) fn check_next_request(

@@ -27,15 +27,15 @@ use super::classify_request::{ParsedRequest, RequestTarget};
 use super::connection_limits::ConnectionClass;
 use super::context::WireContext;
 use super::frame::{FRAME_BYTES_MAX, PEER_FRAME_BYTES_MAX, RequestFrameHeader};
-use super::memory_budget::{BIG_BYTES_MAX, MemoryBudget, memory_class};
+use super::memory_budget::{MemoryBudget, memory_class};
 use super::outcome::RequestOutcome;
 use super::pending_request::{
     PendingRequest, QueuedFetch, RequestStage, RequestTiming, ResponseFormat, ResponseWrapper,
     ShutdownPolicy,
 };
 use super::pre_auth_responses;
+use super::read_lines::ReadSender;
 use super::read_requests::{ReadBody, ReadHandler};
-use super::read_turns::ReadSender;
 use super::rejection_log::RejectionLog;
 use super::session::ClientSession;
 
@@ -70,7 +70,7 @@ impl Dispatcher {
     ) -> Self {
         let context = authorization::with_authorization(context);
         let frame_bytes_max = usize::try_from(context.settings.socket_request_max_bytes);
-        let budget = MemoryBudget::of(BIG_BYTES_MAX);
+        let budget = MemoryBudget::of_node();
         let logins = pre_auth_responses::sasl_shared_state(&context);
         Self {
             reads: ReadHandler::new(context.clone(), brokers),

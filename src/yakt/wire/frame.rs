@@ -63,10 +63,15 @@ impl FrameBuffer {
         self.complete_frame_len().is_some()
     }
 
+    /// The length that the next frame announces.
+    pub(super) fn announced_frame_len(&self) -> Option<usize> {
+        usize::try_from(i32::from_be_bytes(*self.bytes.first_chunk()?)).ok()
+    }
+
     /// The length of the next frame, if it has arrived completely.
     pub(super) fn complete_frame_len(&self) -> Option<usize> {
-        let (prefix, rest) = self.bytes.split_first_chunk()?;
-        usize::try_from(i32::from_be_bytes(*prefix)).ok().filter(|length| *length <= rest.len())
+        self.announced_frame_len()
+            .filter(|length| *length <= self.bytes.len().saturating_sub(PREFIX_BYTES))
     }
 
     /// Whether the received bytes begin a TLS connection: a handshake record, of any version.

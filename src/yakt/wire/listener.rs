@@ -5,10 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, yield_now};
 
-use crate::system::environment::{TcpListener, TcpStream, spawn};
+use crate::system::environment::{TcpListener, TcpStream, spawn, spawn_on};
 use crate::system::sockets::{self, BoundPort};
+use crate::system::worker_threads::WorkerThreads;
 use yakt_core::base::ids::Endpoint;
 use yakt_core::settings::listeners::join;
 
@@ -19,6 +21,7 @@ use super::connection_limits::{
     ConnectionClass, ConnectionLimits, ConnectionOrigin, ConnectionRegistry,
 };
 use super::connection_quotas::{self, QuotaEnforcer};
+use super::connection_threads::ConnectionThreads;
 use super::dispatch::Dispatcher;
 use super::memory_budget::MemoryReservation;
 use super::session::ClientSession;
@@ -64,6 +67,7 @@ pub struct KafkaListeners {
     addresses: Vec<SocketAddr>,
     /// The tasks that accept connections, close idle ones and refresh the quotas.
     tasks: Vec<JoinHandle<()>>,
+    _threads: [WorkerThreads; 2],
 }
 
 impl KafkaListeners {
@@ -73,7 +77,16 @@ impl KafkaListeners {
         class_limits: ConnectionLimits,
         dispatcher: Dispatcher,
     ) -> anyhow::Result<Self> {
+        let thread_count = Handle::current().metrics().num_workers();
+        let login_threads = WorkerThreads::start("kafka-logins", thread_count)?;
+        let client_threads = WorkerThreads::start("kafka-clients", thread_count)?;
+        let threads = Arc::new(ConnectionThreads::new(
+            login_threads.handle().clone(),
+            client_threads.handle().clone(),
+        ));
         let listen = |BoundListener { name, port }| {
+            // A socket belongs to the runtime that serves it.
+            let _runtime = login_threads.handle().enter();
             Ok(Listener { name: name.into(), socket: port.listen()? })
         };
         let listeners: Vec<Listener> =
@@ -93,14 +106,23 @@ impl KafkaListeners {
         for listener in listeners {
             let registry = Arc::clone(&registry);
             let dispatcher = Arc::clone(&dispatcher);
-            tasks.push(spawn(accept_connections(
-                listener,
-                registry,
-                Arc::clone(&quotas),
-                dispatcher,
-            )));
+            tasks.push(spawn_on(
+                login_threads.handle(),
+                accept_connections(
+                    listener,
+                    registry,
+                    Arc::clone(&quotas),
+                    dispatcher,
+                    Arc::clone(&threads),
+                ),
+            ));
         }
-        Ok(Self { registry, addresses: addresses?, tasks })
+        Ok(Self {
+            registry,
+            addresses: addresses?,
+            tasks,
+            _threads: [login_threads, client_threads],
+        })
     }
 
     /// The bound addresses, in the order of the configuration.
@@ -138,12 +160,20 @@ impl KafkaListeners {
     }
 }
 
+impl Drop for KafkaListeners {
+    /// The connections on the threads of the quorum cannot go on without the other threads.
+    fn drop(&mut self) {
+        self.registry.close_all();
+    }
+}
+
 /// Accepts each connection at once, since it may be a voter's. Quotas apply later, in the task of the connection.
 async fn accept_connections(
     listener: Listener,
     registry: Arc<ConnectionRegistry>,
     quotas: Arc<QuotaEnforcer>,
     dispatcher: Arc<Dispatcher>,
+    threads: Arc<ConnectionThreads>,
 ) {
     loop {
         while registry.evicted_count() >= EVICTED_OPEN_MAX {
@@ -155,9 +185,15 @@ async fn accept_connections(
                     listener: Arc::clone(&listener.name),
                     address: peer.ip().to_canonical(),
                 };
-                if let Err(error) =
-                    start_connection(stream, peer, origin, &quotas, &registry, &dispatcher)
-                {
+                if let Err(error) = start_connection(
+                    stream,
+                    peer,
+                    origin,
+                    &quotas,
+                    &registry,
+                    &dispatcher,
+                    &threads,
+                ) {
                     tracing::debug!(%peer, %error, "a connection closed before it was accepted");
                 }
             }
@@ -180,6 +216,7 @@ fn start_connection(
     quotas: &Arc<QuotaEnforcer>,
     registry: &Arc<ConnectionRegistry>,
     dispatcher: &Arc<Dispatcher>,
+    threads: &Arc<ConnectionThreads>,
 ) -> io::Result<()> {
     sockets::set_stream_options(&stream)?;
     let local_address = stream.local_addr()?;
@@ -190,7 +227,7 @@ fn start_connection(
     };
     let memory = MemoryReservation::none(&dispatcher.budget);
     let session = ClientSession::new(permit, memory, &origin.listener, peer, local_address);
-    let metrics = Arc::clone(&dispatcher.context.metrics);
+    let metrics = &dispatcher.context.metrics;
     metrics.connections_accepted.inc();
     metrics.connections.add(1);
     let connection = ConnectionTask::new(
@@ -199,12 +236,9 @@ fn start_connection(
         ConnectionAdmission::new(Arc::clone(quotas), origin),
         session,
         Arc::clone(dispatcher),
+        Arc::clone(threads),
     );
-    spawn(async move {
-        let reason = connection.await;
-        tracing::debug!(%peer, why = ?reason, "connection closed");
-        metrics.connection_closed(reason);
-    });
+    Box::new(connection).spawn();
     Ok(())
 }
 

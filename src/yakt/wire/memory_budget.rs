@@ -1,16 +1,14 @@
-//! The memory budget for requests and large responses, shared by all connections, so that many of them
-//! together cannot exhaust the memory of the node.
+//! The memory budget for requests, and for the responses to writes. All connections share it, so that many of them together
+//! cannot exhaust the memory of the node.
 //!
-//! A request that gets no memory closes its connection. Only the creation of large responses slows down before that
-//! ([`MemoryBudget::wait_while_short`]). Clients leave a reserve for brokers, and both leave one for Raft.
+//! A request that gets no memory closes its connection. Clients leave a reserve for brokers, and both leave one for Raft. The
+//! responses to reads wait for their memory ([`ResponseMemory`]), and count towards the part of the clients.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
-
-use tokio::time::{sleep, timeout};
 
 use crate::controller::forwarded_request_codec::CALL_KEY;
+use crate::system::response_memory::ResponseMemory;
 use yakt_core::api::{self, SupportedApi};
 use yakt_core::base::ids::header::PEER_KEY_MIN;
 
@@ -29,9 +27,6 @@ const NODE_RESERVE_DIVISOR: usize = 4;
 pub(super) const CLIENT_BYTES_MAX: usize = BIG_BYTES_MAX - BIG_BYTES_MAX / NODE_RESERVE_DIVISOR;
 /// This fraction of that reserve (a half) is for Raft's requests alone: four frames of the largest size.
 const RAFT_RESERVE_DIVISOR: usize = 2;
-
-/// How often a response that waits for memory looks at the budget.
-const SHORTAGE_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The kind of sender that needs memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,32 +70,23 @@ pub struct MemoryBudget {
     available_bytes: AtomicUsize,
     /// With at most this much left, clients get nothing.
     node_reserve_bytes: usize,
-    /// With less than this left, memory is short: half of what clients may take is in use.
-    shortage_bytes: usize,
+    pub(super) responses: Arc<ResponseMemory>,
 }
 
 impl MemoryBudget {
-    /// With so many bytes for all connections together.
-    pub fn of(bytes: usize) -> Arc<Self> {
-        let node_reserve_bytes = bytes / NODE_RESERVE_DIVISOR;
-        Arc::new(Self {
-            available_bytes: AtomicUsize::new(bytes),
-            node_reserve_bytes,
-            shortage_bytes: bytes.midpoint(node_reserve_bytes),
-        })
+    /// The budget of a node, whose HTTP listeners share the memory for responses.
+    pub(super) fn of_node() -> Arc<Self> {
+        Self::new(BIG_BYTES_MAX, Arc::clone(ResponseMemory::of_process()))
     }
 
-    /// Waits until clients have taken enough of their responses, but at most for this time.
-    pub(super) async fn wait_while_short(&self, wait_max: Duration) {
-        let is_short = || self.available_bytes.load(Ordering::Acquire) < self.shortage_bytes;
-        let end_of_shortage = async {
-            while is_short() {
-                sleep(SHORTAGE_CHECK_INTERVAL).await;
-            }
-        };
-        if is_short() {
-            let _ = timeout(wait_max, end_of_shortage).await;
-        }
+    /// With so many bytes for all connections together, of which large responses can take half.
+    pub fn of(bytes: usize) -> Arc<Self> {
+        Self::new(bytes, ResponseMemory::new(bytes / 2))
+    }
+
+    fn new(bytes: usize, responses: Arc<ResponseMemory>) -> Arc<Self> {
+        let node_reserve_bytes = bytes / NODE_RESERVE_DIVISOR;
+        Arc::new(Self { available_bytes: AtomicUsize::new(bytes), node_reserve_bytes, responses })
     }
 }
 
@@ -137,7 +123,10 @@ impl MemoryReservation {
         if used_bytes > SMALL_BYTES_MAX {
             let additional = used_bytes.saturating_sub(self.charged_bytes);
             let reserved_bytes = match class {
-                ConnectionClass::Client => self.budget.node_reserve_bytes,
+                ConnectionClass::Client => self
+                    .budget
+                    .node_reserve_bytes
+                    .saturating_add(self.budget.responses.used_bytes()),
                 ConnectionClass::Broker => self.budget.node_reserve_bytes / RAFT_RESERVE_DIVISOR,
                 ConnectionClass::Controller => 0,
             };
@@ -221,26 +210,6 @@ mod tests {
         assert!(!other_client.take(SMALL_BYTES_MAX + 1, RequesterKind::Client));
         assert!(other_client.take(SMALL_BYTES_MAX, RequesterKind::Client), "little is free");
         assert!(node.take(100_000, RequesterKind::Node));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn wait_for_memory_ends_with_the_shortage_or_its_time_limit() {
-        let budget = MemoryBudget::of(800_000);
-        let waited_ms = async || {
-            let start = tokio::time::Instant::now();
-            budget.wait_while_short(Duration::from_millis(100)).await;
-            start.elapsed().as_millis()
-        };
-        let mut client = MemoryReservation::none(&budget);
-        assert!(client.take(300_000, RequesterKind::Client));
-        assert_eq!(waited_ms().await, 0);
-        assert!(client.take(1, RequesterKind::Client));
-        assert_eq!(waited_ms().await, 100);
-        let read_response = async {
-            sleep(Duration::from_millis(30)).await;
-            drop(client);
-        };
-        assert!((30..=31).contains(&tokio::join!(waited_ms(), read_response).0));
     }
 
     #[test]

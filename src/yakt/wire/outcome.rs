@@ -36,6 +36,15 @@ impl RequestOutcome {
         }
     }
 
+    /// The size of the body of a successful response.
+    pub(super) fn body_bytes(&self, version: i16) -> usize {
+        match self {
+            Self::Answer(response) => response.encoded_bytes(version).unwrap_or_default(),
+            Self::Body(body) => body.len(),
+            Self::Refused(..) | Self::Close(_) => 0,
+        }
+    }
+
     /// Appends the body of the response.
     pub(super) fn encode_body(&self, version: i16, out: &mut BytesMut) -> anyhow::Result<()> {
         match self {

@@ -9,14 +9,16 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::FutureExt;
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use crate::controller::BoxedFuture;
 use crate::controller::kafka_request::KafkaRequest;
 use crate::controller::leader_router::{AsyncApiHandler, WriteReply};
 use crate::controller::quorum_controller::{RequestResult, RequestTimes};
+use crate::system::environment::spawn_on;
 use yakt_core::api::{self, ApiFlag, RemovedVersion};
-use yakt_core::base::ids::Offset;
+use yakt_core::base::ids::{ApiKey, Offset};
 use yakt_core::base::metrics::{CloseReason, Metrics};
 use yakt_core::base::refusal::Refusal;
 use yakt_core::base::time_and_random::Ticks;
@@ -28,8 +30,8 @@ use super::frame::{ResponseFrameHeader, put_frame};
 use super::memory_budget::{CLIENT_BYTES_MAX, SMALL_BYTES_MAX};
 use super::metadata_fetch::SplitResponse;
 use super::outcome::RequestOutcome;
+use super::read_lines::ReadSender;
 use super::read_requests::ReadBody;
-use super::read_turns::ReadSender;
 use super::session::ClientSession;
 
 /// A request in flight.
@@ -115,11 +117,13 @@ pub(super) enum ResponseWrapper {
 }
 
 impl PendingRequest {
-    /// Polls the first request of the queue, and returns its end if it has finished.
+    /// Polls the first request of the queue, and returns its end if it has finished. `read_threads`: where reads run, if not
+    /// in this task.
     pub(super) fn poll(
         &mut self,
         dispatcher: &Dispatcher,
         session: &ClientSession,
+        read_threads: Option<&Handle>,
         cx: &mut Context<'_>,
     ) -> Poll<RequestOutcome> {
         let sender = match self.response_format.wrapper {
@@ -129,18 +133,19 @@ impl PendingRequest {
         loop {
             match std::mem::replace(&mut self.stage, RequestStage::Taken) {
                 RequestStage::Read { request, kafka_request } => {
-                    self.stage = dispatcher.reads.begin_read(
-                        request,
-                        kafka_request,
-                        sender,
-                        &dispatcher.budget,
-                    )
+                    self.stage = dispatcher
+                        .reads
+                        .begin_read(request, kafka_request, sender, &dispatcher.budget.responses)
+                        .moved_to(read_threads, self.response_format.version)
                 }
                 RequestStage::Fetch(queued_fetch) => {
                     self.stage = dispatcher.begin_fetch(session, queued_fetch)
                 }
                 RequestStage::Quorum(kafka_request) => {
-                    self.stage = dispatcher.begin_quorum_request(kafka_request, sender)
+                    let threads =
+                        read_threads.filter(|_| kafka_request.api == ApiKey::DescribeQuorum);
+                    let stage = dispatcher.begin_quorum_request(kafka_request, sender);
+                    self.stage = stage.moved_to(threads, self.response_format.version);
                 }
                 RequestStage::Write(mut reply) => match reply.poll_unpin(cx) {
                     Poll::Ready(Ok(RequestResult { result, offset, times })) => {
@@ -333,6 +338,20 @@ impl PendingRequest {
 }
 
 impl RequestStage {
+    /// Lets these threads do the asynchronous work of a read, and encode its response.
+    fn moved_to(self, threads: Option<&Handle>, version: i16) -> Self {
+        match (self, threads) {
+            (Self::Async { response, on_shutdown }, Some(threads)) => {
+                let task =
+                    spawn_on(threads, response.map(move |outcome| outcome.into_encoded(version)));
+                let response =
+                    task.map(|result| result.unwrap_or(RequestOutcome::Close(CloseReason::Failed)));
+                Self::Async { response: Box::pin(response), on_shutdown }
+            }
+            (stage, _) => stage,
+        }
+    }
+
     /// Passes a request to its handler.
     pub(super) fn from_handler(handler: &dyn AsyncApiHandler, kafka_request: KafkaRequest) -> Self {
         let response = Box::pin(handler.serve(kafka_request).map(RequestOutcome::from));

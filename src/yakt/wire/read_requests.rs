@@ -1,6 +1,6 @@
 //! Reads: answered from the published state of this node, without delaying other requests.
 //!
-//! A read takes two turns (`read_turns.rs`). The first one, by the size of its request, decodes a long request, and finds the size
+//! A read takes two turns (`read_lines.rs`). The first one, by the size of its request, decodes a long request, and finds the size
 //! of the response and the missing topics. The second one, by the size of the response, creates the response.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,6 +14,7 @@ use crate::controller::kafka_request::KafkaRequest;
 use crate::controller::large_reads::SMALL_READ_ITEMS_MAX;
 use crate::controller::leader_router::is_health_request;
 use crate::feed::PublishedState;
+use crate::system::response_memory::{ResponseMemory, SMALL_RESPONSE_BYTES_MAX};
 use yakt_core::api::{AnyReadRequest, COUNTED_ITEMS_MAX, COUNTING_APIS};
 use yakt_core::base::ids::ApiKey;
 use yakt_core::base::metrics::CloseReason;
@@ -21,23 +22,16 @@ use yakt_core::settings::Settings;
 
 use super::authorization;
 use super::auto_create_missing_topics::{MissingTopics, RunningBrokers, TopicCreator};
-use super::connection::OUT_BYTES_MAX;
 use super::context::{WireContext, read_context};
-use super::memory_budget::MemoryBudget;
 use super::outcome::RequestOutcome;
 use super::pending_request::{RequestStage, ShutdownPolicy};
-use super::read_turns::{ReadLine, ReadLines, ReadSender, request_items};
+use super::read_lines::{KafkaLines, ReadLine, ReadSender, request_items};
 
 /// The first requests of clients. They wait for a cluster that is about to start.
 const BOOTSTRAP_APIS: [ApiKey; 2] = [ApiKey::Metadata, ApiKey::DescribeCluster];
 
 /// How long they wait for a leader and the first feature levels.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// While unsent responses make memory short, a large response waits at most this long for each of its items. A thread
-/// creates responses faster than a network sends them, and those beyond the budget would close their connections. With this
-/// wait it creates about 40 MB a second, so clients that never read slow the others down, and do not stop them.
-const MEMORY_WAIT_PER_ITEM: Duration = Duration::from_micros(1);
 
 /// The work of a first turn that counts objects. Counting one takes about a twentieth of the time for an item.
 const COUNTING_ITEMS: usize = COUNTED_ITEMS_MAX / 20;
@@ -53,7 +47,7 @@ pub struct ReadHandler {
 
 struct SharedReadState {
     context: WireContext,
-    lines: ReadLines,
+    lines: KafkaLines,
     topic_creator: TopicCreator,
 }
 
@@ -102,14 +96,14 @@ struct ExaminedRead {
 
 impl ReadHandler {
     pub(super) fn new(context: WireContext, brokers: Option<Arc<dyn RunningBrokers>>) -> Self {
-        let lines = ReadLines::new();
+        let lines = KafkaLines::new();
         let aside = lines.large_reads.permits();
         let topic_creator = TopicCreator::new(&context.settings, brokers);
         Self { shared: Arc::new(SharedReadState { context, lines, topic_creator }), aside }
     }
 
     /// The lines in which reads wait for their turns.
-    pub(super) fn lines(&self) -> &ReadLines {
+    pub(super) fn lines(&self) -> &KafkaLines {
         &self.shared.lines
     }
 
@@ -119,7 +113,7 @@ impl ReadHandler {
         body: ReadBody,
         kafka_request: KafkaRequest,
         sender: ReadSender,
-        budget: &Arc<MemoryBudget>,
+        memory: &Arc<ResponseMemory>,
     ) -> RequestStage {
         let context = &self.shared.context;
         if kafka_request.api != ApiKey::ApiVersions
@@ -133,15 +127,19 @@ impl ReadHandler {
             return RequestStage::Done(outcome);
         }
         let read = Read { shared: Arc::clone(&self.shared), kafka_request };
-        let budget = Arc::clone(budget);
+        // It is small, and brokers send it before they can show who they are.
+        if let (ApiKey::ApiVersions, ReadBody::Decoded(request)) = (read.kafka_request.api, &body) {
+            return RequestStage::Done(read.respond(&**request, None, None));
+        }
+        let memory = Arc::clone(memory);
         let response = async move {
-            read.answer_in_turn(body, sender, &budget).await.unwrap_or_else(RequestOutcome::Close)
+            read.answer_in_turn(body, sender, &memory).await.unwrap_or_else(RequestOutcome::Close)
         };
         RequestStage::Async { response: Box::pin(response), on_shutdown: ShutdownPolicy::Cancel }
     }
 
     /// Passes a DescribeQuorum request to its handler in its turn. The response has a row for each broker. For the health,
-    /// the handler also looks at the partitions of a small cluster on the worker.
+    /// the handler also looks at the partitions of a small cluster.
     pub(super) fn begin_quorum_description(
         &self,
         kafka_request: KafkaRequest,
@@ -155,7 +153,7 @@ impl ReadHandler {
         };
         let shared = Arc::clone(&self.shared);
         let response = async move {
-            shared.lines.wait_on_workers(items, sender).await;
+            shared.lines.wait_for_turn(items, sender).await;
             RequestOutcome::from(shared.context.leader.quorum.serve(kafka_request).await)
         };
         RequestStage::Async { response: Box::pin(response), on_shutdown: ShutdownPolicy::Cancel }
@@ -167,7 +165,7 @@ impl Read {
         self,
         body: ReadBody,
         sender: ReadSender,
-        budget: &MemoryBudget,
+        memory: &ResponseMemory,
     ) -> Result<RequestOutcome, CloseReason> {
         let shared = Arc::clone(&self.shared);
         let SharedReadState { context, lines, topic_creator } = &*shared;
@@ -182,7 +180,7 @@ impl Read {
         let examined_items = request_items.max(if is_counted { COUNTING_ITEMS } else { 0 });
         let ExaminedRead { read, request, state, response_items, missing_topics } =
             match lines.line_for(examined_items, sender) {
-                ReadLine::OnWorkers(turns) => {
+                ReadLine::InTurns(turns) => {
                     turns.take(examined_items).await;
                     self.examine(body)?
                 }
@@ -194,7 +192,7 @@ impl Read {
         let (mut state_before_creation, mut settings) = (None, None);
         if let Some(missing_topics) = missing_topics {
             // Collecting the settings of the brokers takes a step for each of them.
-            lines.wait_on_workers(state.image.brokers().len(), sender).await;
+            lines.wait_for_turn(state.image.brokers().len(), sender).await;
             let creation =
                 topic_creator.create_topics(missing_topics, context, &state, &read.kafka_request);
             let creation = Box::pin(creation).await;
@@ -212,25 +210,28 @@ impl Read {
         // Most responses repeat the elements of their request.
         let items = response_items.max(request_items);
         let version = read.kafka_request.version;
-        let respond = move || read.respond(&*request, state_before_creation, settings.as_deref());
-        match lines.line_for(items, sender) {
-            ReadLine::OnWorkers(turns) => {
-                turns.take(items).await;
-                Ok(respond())
-            }
-            ReadLine::OnThread(queue) => {
-                let wait_max =
-                    MEMORY_WAIT_PER_ITEM.saturating_mul(items.try_into().unwrap_or(u32::MAX));
-                let memory = budget.wait_while_short(wait_max);
-                let outcome = queue.run_after(memory, move || respond().into_encoded(version));
-                Ok(match outcome.await.map_err(|_| CloseReason::Failed)? {
-                    RequestOutcome::Body(body) if body.len() > OUT_BYTES_MAX => {
-                        RequestOutcome::Body(queue.free_after_use(body))
-                    }
-                    outcome => outcome,
-                })
-            }
+        let respond =
+            move || read.respond(&*request, state_before_creation.clone(), settings.as_deref());
+        let line = lines.line_for(items, sender);
+        let (mut outcome, respond) = create_response(&line, items, version, respond).await?;
+        let bytes = outcome.body_bytes(version);
+        // The writes of a broker or a follower would wait for this response.
+        if bytes <= SMALL_RESPONSE_BYTES_MAX || sender == ReadSender::Forwarder {
+            return Ok(outcome);
         }
+        let reservation = match memory.try_reserve(bytes) {
+            Some(reservation) => reservation,
+            None => {
+                drop(outcome);
+                let reservation = Box::pin(memory.reserve(bytes)).await;
+                (outcome, _) = Box::pin(create_response(&line, items, version, respond)).await?;
+                reservation
+            }
+        };
+        Ok(match outcome.into_encoded(version) {
+            RequestOutcome::Body(body) => RequestOutcome::Body(reservation.hold(body)),
+            outcome => outcome,
+        })
     }
 
     /// Looks at the newest state.
@@ -270,6 +271,30 @@ impl Read {
         let KafkaRequest { api, version, .. } = self.kafka_request;
         let result = catch_unwind(AssertUnwindSafe(work));
         result.inspect_err(|_| tracing::error!(?api, version, "an answer panicked")).ok()
+    }
+}
+
+/// Calls `respond` in its turn, and hands it back for another call.
+async fn create_response<F: Fn() -> RequestOutcome + Send + 'static>(
+    line: &ReadLine<'_>,
+    items: usize,
+    version: i16,
+    respond: F,
+) -> Result<(RequestOutcome, F), CloseReason> {
+    match line {
+        ReadLine::InTurns(turns) => {
+            turns.take(items).await;
+            Ok((respond(), respond))
+        }
+        ReadLine::OnThread(queue) => {
+            let result = queue.run(move || (respond().into_encoded(version), respond)).await;
+            Ok(match result.map_err(|_| CloseReason::Failed)? {
+                (RequestOutcome::Body(body), respond) if body.len() > SMALL_RESPONSE_BYTES_MAX => {
+                    (RequestOutcome::Body(queue.free_after_use(body)), respond)
+                }
+                result => result,
+            })
+        }
     }
 }
 

@@ -285,50 +285,48 @@ async fn incomplete_requests_leave_memory_for_peers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "it takes long"]
-async fn unread_response_counts_against_memory_budget() {
-    let server = Server::with_memory_budget(1_000_000).await;
+async fn large_responses_wait_for_memory_and_all_are_sent() {
+    const RESPONSES: i32 = 20;
+    // Each response is larger than all memory.
+    let server = Server::with_memory_budget(100_000).await;
     server.state_sender.send_replace(Arc::new(state_with_large_topic()));
     let all_topics =
         |correlation| request_frame(ApiKey::Metadata as i16, 1, correlation, &ALL_TOPICS);
-    let gets_response = async || {
+    let mut clients = Vec::new();
+    for _ in 0..3 {
         let mut client = server.connect().await;
-        client.send_bytes(&all_topics(1)).await;
-        client.receive_correlation_id().await.is_some()
-    };
-    assert!(gets_response().await);
-    // More answers than the sockets on the way hold, and more connections than there is memory for.
-    let mut non_reading = Vec::new();
-    for _ in 0..5 {
-        non_reading.push(server.connect().await);
+        client.send_bytes(&(0..RESPONSES).flat_map(all_topics).collect::<Vec<_>>()).await;
+        clients.push(client);
     }
-    let count = IN_FLIGHT_MAX as i32;
-    for client in &mut non_reading {
-        client.send_bytes(&(0..count).flat_map(all_topics).collect::<Vec<_>>()).await;
-    }
-    // Large reads run in the order of arrival, so each of these requests lets every other client get one response.
-    let mut served_count = 0;
-    while gets_response().await {
-        served_count += 1;
-        assert!(served_count < 4 * count, "there is memory for all of them");
-    }
-    for client in &mut non_reading {
-        for correlation in 0..count {
-            // A connection for which there was no memory ends early.
-            let Some(actual) = client.receive_correlation_id().await else { break };
-            assert_eq!(actual, correlation);
+    let mut small_client = server.connect().await;
+    small_client.send_request(ApiKey::Metadata as i16, 1, 3, b"\0\0\0\x01\0\x05small").await;
+    assert_eq!(small_client.receive_correlation_id().await, Some(3));
+    let read_all = clients.iter_mut().map(async |client| {
+        for correlation in 0..RESPONSES {
+            assert_eq!(client.receive_correlation_id().await, Some(correlation));
         }
-    }
-    assert!(gets_response().await);
+    });
+    futures::future::join_all(read_all).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn response_over_memory_budget_closes_connection() {
-    let server = Server::with_memory_budget(100_000).await;
-    server.state_sender.send_replace(Arc::new(state_with_large_topic()));
-    let mut client = server.connect().await;
+/// The test's only thread is that of the quorum, and it blocks.
+#[tokio::test]
+async fn connections_and_reads_of_clients_do_not_need_the_threads_of_the_quorum() {
+    use std::io::{Read, Write};
 
-    client.send_request(ApiKey::Metadata as i16, 1, 1, &ALL_TOPICS).await;
-    assert_eq!(client.receive_frame().await, None);
-    server.wait_for_closed_connections(CloseReason::Memory, 1).await;
+    let server = Server::with_state(Settings::default(), state_with_large_topic()).await;
+    let mut client = std::net::TcpStream::connect(server.listeners.addresses()[0]).unwrap();
+    client.set_read_timeout(Some(TIMEOUT)).unwrap();
+    for (key, body) in [
+        (ApiKey::ApiVersions, &[][..]),
+        (ApiKey::Metadata, &[0; 4]),
+        (ApiKey::Metadata, &ALL_TOPICS),
+    ] {
+        client.write_all(&request_frame(key as i16, 1, 7, body)).unwrap();
+        let mut length = [0; 4];
+        client.read_exact(&mut length).unwrap();
+        let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+        client.read_exact(&mut frame).unwrap();
+        assert_eq!(frame[..4], 7_i32.to_be_bytes());
+    }
 }

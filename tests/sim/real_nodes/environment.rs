@@ -13,7 +13,7 @@ use std::time::{Duration, SystemTime};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 use rustix::fs::StatVfs;
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, Sleep, sleep, timeout_at};
 
@@ -44,6 +44,24 @@ where
     match Process::current() {
         Some(process) => process.spawn(future),
         None => system::spawn(future),
+    }
+}
+
+/// A simulated process runs all its tasks itself, so its further runtimes need no thread.
+pub(crate) fn start_runtime(thread_name: &str, thread_count: usize) -> io::Result<Runtime> {
+    match Process::current() {
+        Some(_) => Builder::new_current_thread().build(),
+        None => system::start_runtime(thread_name, thread_count),
+    }
+}
+
+pub(crate) fn spawn_on<F>(runtime: &Handle, future: F) -> JoinHandle<F::Output>
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    match Process::current() {
+        Some(process) => process.spawn(future),
+        None => system::spawn_on(runtime, future),
     }
 }
 

@@ -358,7 +358,7 @@ pub(crate) async fn get_deltas(
                 }
             }
         }
-        // The connection of a waiting poll reads its next request in turn (`NextRequestTurn`).
+        // The connection of a waiting poll reads its next request in turn.
         let queue = (!wait.is_zero()).then(|| Extension(scheduler.turns().clone()));
         Ok((queue, response))
     }))

@@ -1,6 +1,7 @@
 //! The environment of a real process.
 
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant, SystemTime};
 use std::{io, thread};
@@ -11,13 +12,36 @@ use rand::rngs::{SmallRng, SysRng};
 use rustix::fs::StatVfs;
 use rustix::net::sockopt;
 pub(crate) use tokio::net::{TcpListener, TcpSocket, TcpStream};
-use tokio::runtime::Runtime;
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
 pub(crate) use tokio::task::spawn;
 
 use super::allocator::reclaim_freed_memory;
 
 pub(crate) type ThreadHandle = thread::JoinHandle<()>;
+
+/// A runtime with this many threads of its own.
+pub(crate) fn start_runtime(thread_name: &str, thread_count: usize) -> io::Result<Runtime> {
+    Builder::new_multi_thread()
+        .worker_threads(thread_count)
+        .thread_name(thread_name)
+        .enable_all()
+        .build()
+}
+
+/// Runs a task on the threads of this runtime.
+pub(crate) fn spawn_on<F>(runtime: &Handle, future: F) -> JoinHandle<F::Output>
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    runtime.spawn(future)
+}
+
+/// Lets the current runtime watch this socket. After an error the earlier runtime still does.
+pub(crate) fn adopt_stream(stream: &mut TcpStream) -> io::Result<()> {
+    *stream = TcpStream::from_std(stream.as_fd().try_clone_to_owned()?.into())?;
+    Ok(())
+}
 
 /// Runs `work` on a blocking thread of the current runtime.
 pub(crate) fn spawn_blocking<T: Send + 'static>(

@@ -8,7 +8,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::{Accept, TlsStream};
 
-use crate::system::environment::TcpStream;
+use crate::system::environment::{TcpStream, adopt_stream};
 
 /// An open connection.
 ///
@@ -27,6 +27,26 @@ impl ConnectionStream {
     /// Whether the TLS handshake is not finished.
     pub(crate) fn is_handshaking(&self) -> bool {
         matches!(self, Self::Handshaking(_))
+    }
+
+    /// Whether the next read would begin or continue a handshake, or fail. If not, the task is woken when it would.
+    pub(crate) fn has_handshake_input(&self, cx: &mut Context<'_>) -> bool {
+        let Self::Handshaking(accept) = self else { return false };
+        accept
+            .get_ref()
+            .is_none_or(|socket| socket.poll_peek(cx, &mut ReadBuf::new(&mut [0])).is_ready())
+    }
+
+    /// Lets the current runtime watch the socket. Without a free file descriptor, the earlier one goes on with that.
+    pub(crate) fn move_to_current_runtime(&mut self) {
+        let socket = match self {
+            Self::Plain(socket) => socket,
+            Self::Tls(stream) => stream.get_mut().0,
+            Self::Handshaking(_) => return,
+        };
+        if let Err(error) = adopt_stream(socket) {
+            tracing::debug!(%error, "a socket stays with its earlier threads");
+        }
     }
 
     /// The peer's certificate chain, its own certificate first; `None` if it sent none.

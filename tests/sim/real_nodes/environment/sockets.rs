@@ -70,6 +70,13 @@ pub(crate) fn configure_stream(
     }
 }
 
+pub(crate) fn adopt_stream(stream: &mut TcpStream) -> io::Result<()> {
+    match stream {
+        TcpStream::Real(it) => system::adopt_stream(it),
+        TcpStream::Simulated(_) => Ok(()),
+    }
+}
+
 impl TcpSocket {
     pub(crate) fn local_addr(&self) -> io::Result<SocketAddr> {
         match self {
@@ -136,6 +143,18 @@ impl TcpStream {
         match self {
             Self::Real(stream) => stream.peer_addr(),
             Self::Simulated(stream) => Ok(stream.peer),
+        }
+    }
+
+    /// A simulated handshake takes no time, so it may get its turn before its first byte.
+    pub(crate) fn poll_peek(
+        &self,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<usize>> {
+        match self {
+            Self::Real(stream) => stream.poll_peek(cx, buffer),
+            Self::Simulated(_) => Poll::Ready(Ok(0)),
         }
     }
 
