@@ -1,6 +1,6 @@
 """Measures what requests or a command cost, from outside of the node and without the wall clock.
 
-The longest uninterrupted piece of work is called the stall. A probe is a request that the only worker of the node
+The longest uninterrupted piece of work is called the stall. A probe is a request that the only worker of the quorum
 answers without any queue. The stall is the most CPU time that the worker has used while one probe was unanswered. That
 is a lower bound: if the host delays this program, it sees less, and never more.
 """
@@ -12,7 +12,7 @@ import socket
 import struct
 import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
 
@@ -20,6 +20,8 @@ from cost.clusters import Cluster
 
 # ApiVersions in a version that does not exist.
 PROBE = struct.pack(">ihhihb", 11, 18, 999, 0, 0, 0)
+# FetchSnapshot of nothing. A connection runs on the worker of the quorum once it has sent a request of brokers.
+BROKER_REQUEST = struct.pack(">ihhihbiibb", 21, 59, 0, 0, 0, 0, -1, 0, 1, 0)
 # The next probe is sent when the worker has used so much, so that a slow host does not multiply their cost.
 PROBE_INTERVAL_MS = 3
 SAMPLE_INTERVAL_SECONDS = 0.003
@@ -104,19 +106,19 @@ def connect(port: int, is_slow: bool = False) -> socket.socket:
     return connection
 
 
+def worker_clock(pid: int) -> Callable[[], float]:
+    """The CPU time of the only worker of the quorum, in milliseconds."""
+    # Blocking threads have the same name, and start later.
+    worker = next(it for it in thread_ids(pid) if read_proc(f"{pid}/task/{it}/comm").startswith(b"tokio"))
+    return lambda: int(read_proc(f"{pid}/task/{worker}/schedstat").partition(b" ")[0] or 0) / 1e6
+
+
 class Probe:
     def __init__(self, cluster: Cluster) -> None:
-        pid = cluster.pid
-        # Blocking threads have the same name, and start later.
-        worker = next(it for it in thread_ids(pid) if read_proc(f"{pid}/task/{it}/comm").startswith(b"tokio"))
-        self.schedstat = f"{pid}/task/{worker}/schedstat"
-        self.socket = connect(cluster.kafka_port)
-        self.socket.sendall(PROBE)
+        self.worker_ms, self.socket = worker_clock(cluster.pid), connect(cluster.kafka_port)
+        self.socket.sendall(BROKER_REQUEST)
         self.socket.recv(4096)
         self.is_pending, self.start_ms, self.stall_ms = False, self.worker_ms(), 0.0
-
-    def worker_ms(self) -> float:
-        return int(read_proc(self.schedstat).partition(b" ")[0] or 0) / 1e6
 
     def sample(self) -> None:
         # The CPU time is read before the socket, so it was used before the answer.

@@ -325,7 +325,7 @@ fn authorizer_log_lines_match_kafka() {
     let ctx = fixture.decision_context(0);
     let line = |operation, resource| {
         let authorizer = RequestAuthorizer::of(&ctx, ApiKey::ElectLeaders);
-        let rule = authorizer.find_rule(operation, resource);
+        let rule = authorizer.find_rule(operation, resource, authorizer.entries_about(resource));
         authorizer_log::AuthorizerLogLine { authorizer: &authorizer, operation, resource, rule }
             .to_string()
     };
