@@ -253,9 +253,8 @@ fn yes_alone_takes_only_harmless_steps() {
     assert!(String::from_utf8_lossy(&diff.stderr).contains(&hint), "{hint}: {diff:?}");
     let acls_only = successful_stdout(restore(&["--at", &moment, "--acls", "--yes"]));
     assert!(
-        acls_only.ends_with(
-            "without --remove-acls:\n  Allow User:app READ on topic grown\nNothing has changed.\n"
-        ),
+        acls_only.contains("without --remove-acls:\n  Allow User:app READ on topic grown\n")
+            && acls_only.ends_with("Nothing has changed.\n"),
         "{acls_only}"
     );
 

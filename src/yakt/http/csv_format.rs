@@ -91,6 +91,7 @@ pub(super) const TOPICS: &CsvFormat = &CsvFormat {
         "states",
         "config",
         "assumed",
+        "retention_bytes",
     ],
 };
 /// `/v1/partitions`.

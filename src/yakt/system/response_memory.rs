@@ -119,13 +119,16 @@ impl ResponseMemory {
 impl Reservation {
     /// Returns the same bytes, which keep this memory until they are dropped.
     pub(crate) fn hold(&self, bytes: Bytes) -> Bytes {
-        struct HeldBytes(Bytes, #[expect(dead_code, reason = "it is only dropped")] Reservation);
-        impl AsRef<[u8]> for HeldBytes {
+        struct ReservedBytes(
+            Bytes,
+            #[expect(dead_code, reason = "it is only dropped")] Reservation,
+        );
+        impl AsRef<[u8]> for ReservedBytes {
             fn as_ref(&self) -> &[u8] {
                 &self.0
             }
         }
-        Bytes::from_owner(HeldBytes(bytes, self.clone()))
+        Bytes::from_owner(ReservedBytes(bytes, self.clone()))
     }
 
     /// Whether a response still has this memory, apart from this clone.

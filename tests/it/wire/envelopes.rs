@@ -169,7 +169,7 @@ async fn follower_forwards_request_and_relays_response() {
 async fn forwarding_failure_is_reported_to_client() {
     let follower = Server::with_state(Settings::default(), state_with_leader(3001)).await;
     let mut client = follower.connect().await;
-    let refusals = [(None, refusal::outcome_unknown()), (Some(()), refusal::overloaded())];
+    let refusals = [(None, refusal::no_response_from_leader()), (Some(()), refusal::overloaded())];
     for (not_sent_marker, expected) in refusals {
         *follower.fakes.forward_refusal.lock().unwrap() =
             not_sent_marker.map(|()| expected.clone());
@@ -253,7 +253,7 @@ async fn empty_leader_response_becomes_unknown_outcome() {
     let response =
         client.send_and_receive(ApiKey::UnregisterBroker, 0, &[0, 0, 0, 9, 0]).await.unwrap();
     let text = (api(ApiKey::UnregisterBroker).read_response)(response, 0).unwrap();
-    assert!(text.contains(&*refusal::outcome_unknown().text), "{text}");
+    assert!(text.contains(&*refusal::no_response_from_leader().text), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
-use yakt::internals::wire::connection::IN_FLIGHT_MAX;
 use yakt::internals::wire::connection_limits::ConnectionLimits;
 use yakt_core::base::ids::ApiKey;
 use yakt_core::base::metrics::CloseReason;

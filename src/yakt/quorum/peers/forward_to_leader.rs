@@ -483,12 +483,17 @@ mod tests {
         let publisher = publisher_with_leader(unresponsive_listener.local_addr().unwrap().port());
         let time_limit = Duration::from_millis(100);
         let (forwarder, _task) = Forwarder::start(
-            publisher,
+            publisher.clone(),
             local_identities(),
             Box::new(move || time_limit),
             &FaultHandler::new(),
         );
         let mut first_request = std::pin::pin!(forwarder.queue_request(1, Bytes::new()));
+        assert!(tokio::time::timeout(time_limit / 2, &mut first_request).await.is_err());
+        // The same node leads, but with another disk, so its requests are still sent.
+        publisher.edit_state(|state| {
+            Arc::make_mut(&mut state.quorum.voters)[0].directory_id = Uuid::from_u128(3)
+        });
         let mut other_requests = Vec::new();
         // Each one comes long before the time limit of the previous one.
         while tokio::time::timeout(time_limit / 10, &mut first_request).await.is_err() {
