@@ -152,6 +152,9 @@ pub mod system {
 
 pub mod wire {
     pub use crate::wire::{KafkaListeners, bind};
+    pub mod connection {
+        pub use crate::wire::connection::IN_FLIGHT_MAX;
+    }
     pub mod connection_limits {
         pub use crate::wire::connection_limits::ConnectionLimits;
     }

@@ -50,7 +50,7 @@ use super::read_lines::request_items;
 use super::session::ClientSession;
 
 /// Most requests in flight on one connection.
-const IN_FLIGHT_MAX: usize = 64;
+pub const IN_FLIGHT_MAX: usize = 64;
 /// With this many unsent bytes no further response is written. A client that never reads costs this much
 /// memory and one response, which counts as memory of its connection.
 pub(crate) const OUT_BYTES_MAX: usize = 64 * 1024;
