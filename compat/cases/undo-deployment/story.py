@@ -2,6 +2,8 @@
 
 import re
 
+from confluent_kafka import Consumer, TopicPartition
+
 from harness import clients
 from harness.moves_cluster import BROKER, MovesCluster
 from harness.progress import say, until
@@ -16,14 +18,22 @@ def fill(cluster: MovesCluster, topic: str) -> None:
 
 
 def count(cluster: MovesCluster, topic: str) -> int:
-    return len(set(clients.read_all(cluster.servers(), topic)[0]))
+    return len(set(clients.read_all(cluster.servers(), topic, **{"enable.auto.commit": False})[0]))
+
+
+def await_deletion(cluster: MovesCluster, topic: str) -> None:
+    """Asks for the offsets, because a consumer would wait for records that are deleted while it reads."""
+    consumer = Consumer({"bootstrap.servers": cluster.servers(), "group.id": "offsets", **clients.QUIET})
+    partition = TopicPartition(topic, 0)
+    until(f"{topic} has lost its records", lambda: clients.watermarks(consumer, partition) == (RECORDS, RECORDS), pause=0.5)
+    consumer.close()
 
 
 def await_retention_check(cluster: MovesCluster, name: str) -> None:
     """A topic that inherits the retention of broker 2 has lost its records, so the others would have, too."""
     clients.create_topic_on(cluster.servers(), name, [2], retention_ms=1000)
     fill(cluster, name)
-    until(f"{name} has lost its records", lambda: count(cluster, name) == 0, pause=0.5)
+    await_deletion(cluster, name)
 
 
 def restore(cluster: MovesCluster, *options: str) -> str:
@@ -46,7 +56,7 @@ def main() -> None:
         clients.create_topic_on(servers, "orders", [1])
         clients.create_topic_on(servers, "journal", [2], retention_ms=-1)
         clients.create_topic_on(servers, "metrics", [2])
-        moment = str(cluster.ask("v1/diff?from=now")["to"]["offset"])
+        moment = str(cluster.ask("/v1/diff?from=now")["to"]["offset"])
 
         # The journal stays whole only if its own value returns before the default of its broker is removed.
         clients.alter(servers, "BROKER", "2", "log.retention.ms", "-1")
@@ -65,7 +75,7 @@ def main() -> None:
         say("## with the code")
         restore(cluster, "--at", moment, "--configs", "--confirm", code)
         await_retention_check(cluster, "check-2")
-        until("metrics has lost its records", lambda: count(cluster, "metrics") == 0, pause=0.5)
+        await_deletion(cluster, "metrics")
         say(", ".join(f"{topic} has {count(cluster, topic)} records" for topic in topics))
         cluster.check_brokers()
 

@@ -213,7 +213,6 @@ fn format_recovery_result(plan: &RecoveryPlan) -> String {
         .unwrap_or_default();
     format!(
         "This node is the only controller now. Start it.{left_out}{others}\n\
-        Programs that follow the metadata over HTTP get the full state, or the event reset. One that sends a number as its cursor \
-        and does not return within a day must begin again with 0."
+        Programs that follow the metadata over HTTP get the full state, or the event reset."
     )
 }

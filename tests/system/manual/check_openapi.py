@@ -34,9 +34,14 @@ checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "404", "409"]
 include-path = ["/v1/deltas", "/v1/acls", "/v1/partitions", "/v1/topics"]
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400"]
 
-# Not every text is a time.
+# They only warn of an unknown value.
 [[operations]]
-include-path = "/v1/time"
+include-name-regex = "^GET /[a-z_.]+$"
+checks.negative_data_rejection.enabled = false
+
+# Not every text is a time, an action or a principal.
+[[operations]]
+include-path = ["/v1/time", "/v1/audit", "/v1/diff", "/v1/timeline"]
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400"]
 
 # Not every text is a list of node ids or of partitions.

@@ -39,7 +39,7 @@ def install_programs(folder: Path, yakt: Path) -> str:
     shutil.rmtree(folder, ignore_errors=True)
     target = REPOSITORY / "target" / "compat"
     java = (
-        f"java @{REPOSITORY}/compat/java.options -XX:SharedArchiveFile={target}/archive/kafka.jsa "
+        f"{shutil.which('java')} @{REPOSITORY}/compat/java.options -XX:SharedArchiveFile={target}/archive/kafka.jsa "
         f"-Dlog4j2.configurationFile={REPOSITORY}/compat/log4j2.properties"
     )
     place = folder / "bin"

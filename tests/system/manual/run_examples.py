@@ -39,7 +39,7 @@ VARYING = [
     (re.compile(r'"(next|from|to|bytes|counted_from|measured_at|slot_ms|producerId|brokerEpoch|checkpoint)": -?\d+'), r'"\1": N'),
     (re.compile(r"\d{20}-\d{10}"), "SNAPSHOT"),
     # A cursor has three offsets and an epoch. An idle controller advances its offset twice a second.
-    (re.compile(r'"cursor": "\d+-\d+-\d+-\d+'), '"cursor": "CURSOR'),
+    (re.compile(r'"(?:cursor|next)": "\d+-\d+-\d+-\d+'), '"cursor": "CURSOR'),
     (re.compile(r"\(commit [\w-]+\)"), "(commit HASH)"),
     (re.compile(r"\d+(\.\d+)? ?(ms|s|B|kB|KB|KiB|MB|MiB|GB|GiB)\b"), "N"),
     # Any controller may be elected.

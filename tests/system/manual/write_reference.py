@@ -42,7 +42,7 @@ TEXTS = {
     "log.dirs": "yakt-data",
     "controller.quorum.election.timeout.ms": "1000",
     "yakt.http.listeners": "http://127.0.0.1:5012",
-    "yakt.log": "warn,yakt=info",
+    "yakt.log": "warn,yakt=info,kafka.authorizer.logger=info,openraft=error",
     "authorizer.class.name": "",
     "broker.id": "",
     "yakt.log.format": "text",
