@@ -87,11 +87,11 @@ impl EtcdReader {
     }
 
     /// A linearizable read, which is etcd's default.
-    pub(crate) async fn read(&mut self) -> Result<()> {
+    pub(crate) async fn read(&self) -> Result<()> {
         self.call("Range", RANGE).await
     }
 
-    async fn call(&mut self, method: &str, message: &[u8]) -> Result<()> {
+    async fn call(&self, method: &str, message: &[u8]) -> Result<()> {
         let request = Request::post(format!("http://etcd/etcdserverpb.KV/{method}"))
             .header("content-type", "application/grpc")
             .body(())?;

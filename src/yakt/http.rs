@@ -436,11 +436,13 @@ fn monitoring_router(context: HttpContext, authenticator: HttpAuthenticator) -> 
 }
 
 fn build_router(
-    mut router: Router<HttpContext>,
+    mut router: Router<Arc<HttpContext>>,
     routes: Vec<Route>,
     context: HttpContext,
     authenticator: HttpAuthenticator,
 ) -> Router {
+    // axum clones the state at each layer of each request.
+    let context = Arc::new(context);
     let document = Arc::new(openapi::openapi_document(&routes));
     let authenticator = Arc::new(authenticator);
     let mut read_rules = BTreeMap::new();
@@ -492,7 +494,7 @@ fn build_router(
 
 /// What all requests of a router share.
 struct RouterShared {
-    context: HttpContext,
+    context: Arc<HttpContext>,
     extensions: Extensions,
     /// By path, for each method.
     read_rules: BTreeMap<&'static str, Vec<(&'static str, ReadRule)>>,
@@ -529,7 +531,6 @@ fn shared_extensions(context: &HttpContext) -> Extensions {
     extensions.insert(history::log_index::LogIndex::default());
     extensions.insert(history::deleted_names::DeletedNames::default());
     extensions.insert(history::change_histogram::TimelineCounter::default());
-    extensions.insert(Arc::clone(&context.settings));
     extensions.insert(Arc::new(metrics_page::Rates::default()));
     extensions
 }
@@ -542,7 +543,7 @@ async fn request_middleware(
     next_handler: Next,
 ) -> Response {
     let context = &shared.context;
-    request.extensions_mut().extend(shared.extensions.clone());
+    request.extensions_mut().insert(Arc::clone(&context.settings));
     let mut admission = site_check::reject_cross_site_request(&request);
     if admission.is_ok() {
         let rule = shared.read_rule(&request);
@@ -551,6 +552,9 @@ async fn request_middleware(
     // If a response names no state, the state before the handler counts, so that a client that continues from
     // there misses nothing.
     let stamp = response::end_stamp(&context.current_state().image);
+    // The shared table has room for the others, so nothing is hashed twice.
+    let own_extensions = std::mem::replace(request.extensions_mut(), shared.extensions.clone());
+    request.extensions_mut().extend(own_extensions);
     let response = match admission {
         Ok(()) => next_handler.run(request).await,
         Err(error) => error.into_response(),

@@ -71,7 +71,7 @@ async fn run_reads(target: Target<'_>, connection_count: usize) -> Result<Sample
             .await
         }
         Target::Etcd(address) => {
-            let mut reader = EtcdReader::connect(address).await?;
+            let reader = EtcdReader::connect(address).await?;
             repeat_until(deadline, async || reader.read().await).await
         }
     };

@@ -5,6 +5,7 @@
 //! browsers keep it until a node of another release serves the page. All URLs are relative to the page, so a proxy can serve it
 //! under a path prefix.
 
+use std::sync::Arc;
 use std::sync::LazyLock;
 
 use axum::extract::{Path, RawQuery, State};
@@ -133,7 +134,7 @@ static FILES: LazyLock<Vec<ServedFile>> = LazyLock::new(|| {
 
 /// `GET /`.
 pub(super) async fn get_console_page(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     headers: HeaderMap,
 ) -> Response {
     serve_file(&context, PAGE, None, &headers)
@@ -141,7 +142,7 @@ pub(super) async fn get_console_page(
 
 /// `GET /console/…`.
 pub(super) async fn get_console_asset(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Path(name): Path<String>,
     RawQuery(hash): RawQuery,
     headers: HeaderMap,

@@ -1,5 +1,7 @@
 //! Liveness and readiness of this node.
 
+use std::sync::Arc;
+
 use axum::extract::State;
 use axum::http::StatusCode;
 use serde::Serialize;
@@ -24,7 +26,7 @@ pub(super) struct Health {
 }
 
 /// `GET /healthz`: the process lives and answers.
-pub(super) async fn get_healthz(State(context): State<HttpContext>) -> JsonReply<Health> {
+pub(super) async fn get_healthz(State(context): State<Arc<HttpContext>>) -> JsonReply<Health> {
     JsonReply::at_image_end(
         &context.current_state().image,
         Health { status: "ok", problems: Vec::new() },
@@ -35,7 +37,7 @@ pub(super) async fn get_healthz(State(context): State<HttpContext>) -> JsonReply
 /// No sync of its log may hang. A configured voter must be one. The leader must not block any diverged broker, and no other member
 /// may have a diverged log.
 pub(super) async fn get_readyz(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
 ) -> Result<JsonReply<Health>, HttpError> {
     check_readiness(&context).await?;
     let problems = context.health.latest_health_async().await.problems;

@@ -51,7 +51,7 @@ const RATE_WINDOW_MS: i64 = 1000;
 
 /// `GET /metrics`.
 pub(super) async fn get_metrics(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(rates): Extension<Arc<Rates>>,
     Extension(client): Extension<Arc<HttpCaller>>,
 ) -> impl IntoResponse {

@@ -35,7 +35,7 @@ const TAGS: [(&str, &str); 3] = [
 /// A route: its paths, its handler and its documentation.
 pub(super) struct Route {
     pub(super) paths: Vec<&'static str>,
-    pub(super) handler: MethodRouter<HttpContext>,
+    pub(super) handler: MethodRouter<Arc<HttpContext>>,
     pub(super) access: RouteAccess,
     pub(super) method: &'static str,
     /// `None`: reads are confirmed, and writes are not.
@@ -88,7 +88,7 @@ impl Route {
         method: &'static str,
         path: &'static str,
         access: RouteAccess,
-        handler: MethodRouter<HttpContext>,
+        handler: MethodRouter<Arc<HttpContext>>,
     ) -> Self {
         Self {
             paths: vec![path],
@@ -109,28 +109,28 @@ impl Route {
     pub(super) fn get(
         path: &'static str,
         access: RouteAccess,
-        handler: MethodRouter<HttpContext>,
+        handler: MethodRouter<Arc<HttpContext>>,
     ) -> Self {
         Self::new("get", path, access, handler)
     }
     pub(super) fn post(
         path: &'static str,
         access: RouteAccess,
-        handler: MethodRouter<HttpContext>,
+        handler: MethodRouter<Arc<HttpContext>>,
     ) -> Self {
         Self::new("post", path, access, handler)
     }
     pub(super) fn put(
         path: &'static str,
         access: RouteAccess,
-        handler: MethodRouter<HttpContext>,
+        handler: MethodRouter<Arc<HttpContext>>,
     ) -> Self {
         Self::new("put", path, access, handler)
     }
     pub(super) fn delete(
         path: &'static str,
         access: RouteAccess,
-        handler: MethodRouter<HttpContext>,
+        handler: MethodRouter<Arc<HttpContext>>,
     ) -> Self {
         Self::new("delete", path, access, handler)
     }

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::http::{Request, StatusCode, header};
+use axum::http::{HeaderValue, Request, StatusCode, header};
 use futures::FutureExt;
 use futures::future::Shared;
 use tokio::time::{Instant, sleep, timeout};
@@ -69,7 +69,7 @@ impl ReadConfirmations {
     /// Waits for a confirmation if the request needs one, and marks the request.
     pub(super) async fn confirm_request<B>(
         &self,
-        context: &HttpContext,
+        context: &Arc<HttpContext>,
         rule: ReadRule,
         request: &mut Request<B>,
     ) -> Result<(), HttpError> {
@@ -88,6 +88,7 @@ impl ReadConfirmations {
                 .headers()
                 .get(header::ACCEPT)
                 .is_some_and(|value| value == "text/event-stream");
+        copy_head(request);
         let result = timeout(CONFIRMATION_TIMEOUT, self.join_next(context)).await;
         match result.unwrap_or_else(|_| Err(NO_ANSWER.to_owned())) {
             Ok(()) => drop(request.extensions_mut().insert(ConfirmedRead)),
@@ -97,7 +98,7 @@ impl ReadConfirmations {
         Ok(())
     }
 
-    fn join_next(&self, context: &HttpContext) -> Confirmation {
+    fn join_next(&self, context: &Arc<HttpContext>) -> Confirmation {
         let begin = || {
             let (Self { next, running }, context) = (self.clone(), context.clone());
             let confirmation: BoxedFuture<_> = Box::pin(async move {
@@ -113,6 +114,18 @@ impl ReadConfirmations {
             confirmation
         };
         lock(&self.next).get_or_insert_with(begin).clone()
+    }
+}
+
+/// Makes a request independent of its connection's read buffer. While a request waits with a part of it, hyper takes a new one.
+fn copy_head<B>(request: &mut Request<B>) {
+    if let Ok(uri) = request.uri().to_string().try_into() {
+        *request.uri_mut() = uri;
+    }
+    for value in request.headers_mut().values_mut() {
+        if let Ok(copy) = HeaderValue::from_bytes(value.as_bytes()) {
+            *value = copy;
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 """Three controllers with TLS, logins and ACLs, and the clients of the crowds."""
 
 import json
+import math
 import os
 import select
 import socket
@@ -13,6 +14,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from cost.clusters import PLAIN_LOGIN_MODULE
 from cost.meter import worker_clock
 from harness import frames
 from harness.certificates import Authority
@@ -20,7 +22,6 @@ from harness.cluster import Cluster, free_address
 from harness.frames import TAGS, array, text
 from harness.node import open_http, operator_login, random_cluster_id
 from harness.progress import until
-from harness.secured_cluster import AUTHORIZER, PLAIN
 
 METADATA, SASL_HANDSHAKE, CREATE_ACLS, SASL_AUTHENTICATE = 3, 17, 30, 36
 TOPIC, LITERAL, PREFIXED, ALLOW = 2, 3, 4, 3
@@ -28,7 +29,7 @@ READ, WRITE, DESCRIBE = 3, 4, 8
 START_SECONDS = 60
 # No request that builds the cluster has more partitions or ACLs.
 ELEMENTS_MAX = 5_000
-HEARTBEAT_INTERVAL_SECONDS, SAMPLE_INTERVAL_SECONDS = 0.02, 0.003
+HEARTBEAT_INTERVAL_SECONDS, SAMPLE_INTERVAL_MS = 0.02, 3
 
 
 class SecuredQuorum(Cluster):
@@ -48,8 +49,8 @@ class SecuredQuorum(Cluster):
             "ssl.truststore.location": authority.file,
             "sasl.mechanism.controller.protocol": "PLAIN",
             "listener.name.controller.sasl.enabled.mechanisms": "PLAIN",
-            "listener.name.controller.plain.sasl.jaas.config": f"{PLAIN} {login};",
-            "authorizer.class.name": AUTHORIZER,
+            "listener.name.controller.plain.sasl.jaas.config": f"{PLAIN_LOGIN_MODULE} required {login};",
+            "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users": "User:admin",
         }
 
@@ -163,16 +164,19 @@ class Heartbeats(threading.Thread):
         self.start()
 
     def run(self) -> None:
+        response = select.poll()
+        response.register(self.client.socket, select.POLLIN)
         while not self.should_stop:
             self.client.socket.sendall(self.request)
             start_ms = sample_ms = self.worker_ms()
             # Each sample is read before the socket, so that CPU time was used before the response.
-            while not select.select([self.client.socket], [], [], SAMPLE_INTERVAL_SECONDS)[0]:
+            while not response.poll(SAMPLE_INTERVAL_MS):
                 self.stall_ms, sample_ms = max(self.stall_ms, sample_ms - start_ms), self.worker_ms()
             self.client.receive_frame()
             time.sleep(HEARTBEAT_INTERVAL_SECONDS)
 
     def finish(self) -> float:
-        self.should_stop = True
+        """The stall is infinite if the broker has lost its connection."""
+        was_alive, self.should_stop = self.is_alive(), True
         self.join()
-        return self.stall_ms
+        return self.stall_ms if was_alive else math.inf

@@ -213,7 +213,7 @@ fn named_caller(principal: &str, host: &str) -> Caller {
 
 /// Runs before the handler of a route.
 pub(crate) struct AuthLayer {
-    pub(crate) context: HttpContext,
+    pub(crate) context: Arc<HttpContext>,
     pub(crate) authenticator: Arc<HttpAuthenticator>,
     pub(crate) access: RouteAccess,
 }

@@ -86,10 +86,13 @@ pub(crate) struct ChangeReader {
     cache: RightsCache,
 }
 
-impl FromRequestParts<HttpContext> for ChangeReader {
+impl FromRequestParts<Arc<HttpContext>> for ChangeReader {
     type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, _: &HttpContext) -> Result<Self, HttpError> {
+    async fn from_request_parts(
+        parts: &mut Parts,
+        _: &Arc<HttpContext>,
+    ) -> Result<Self, HttpError> {
         let (client, cache) = (parts.extensions.get().cloned(), parts.extensions.get().cloned());
         let (client, cache) = client.zip(cache).ok_or_else(refusal::internal)?;
         Ok(Self { client, cache })

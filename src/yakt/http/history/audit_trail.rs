@@ -94,7 +94,7 @@ impl Default for SearchQueue {
 
 /// `GET /v1/audit`.
 pub(crate) async fn get_audit(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(past_states): Extension<PastStates>,
     Extension(index): Extension<LogIndex>,
     Extension(names): Extension<DeletedNames>,

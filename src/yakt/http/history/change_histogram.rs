@@ -1,6 +1,7 @@
 //! `GET /v1/timeline`: the number of changes over time.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::{Query, State};
@@ -83,7 +84,7 @@ struct TimelineRange {
 
 /// `GET /v1/timeline`.
 pub(crate) async fn get_timeline(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(TimelineCounter(queue)): Extension<TimelineCounter>,
     Extension(index): Extension<LogIndex>,
     Extension(names): Extension<DeletedNames>,

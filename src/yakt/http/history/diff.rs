@@ -1,6 +1,8 @@
 //! `GET /v1/diff`: the differences between two states. Objects that were created and deleted between them are
 //! only in `/v1/audit`.
 
+use std::sync::Arc;
+
 use axum::Extension;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
@@ -56,7 +58,7 @@ pub(crate) struct DiffJson {
 
 /// `GET /v1/diff`.
 pub(crate) async fn get_diff(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(states): Extension<PastStates>,
     reader: ChangeReader,
     positions: PositionParser,

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::ops::Range;
+use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, Query, State};
 use axum::http::request::Parts;
@@ -124,12 +125,12 @@ pub(crate) struct PositionParser {
     pub(super) warnings: QueryWarnings,
 }
 
-impl FromRequestParts<HttpContext> for PositionParser {
+impl FromRequestParts<Arc<HttpContext>> for PositionParser {
     type Rejection = Infallible;
 
     async fn from_request_parts(
         parts: &mut Parts,
-        context: &HttpContext,
+        context: &Arc<HttpContext>,
     ) -> Result<Self, Infallible> {
         let warnings = parts.extensions.get::<QueryWarnings>().cloned().unwrap_or_default();
         Ok(Self {
@@ -182,7 +183,7 @@ pub(crate) struct TimeJson {
 
 /// `GET /v1/time`, with which the console reads what users type.
 pub(crate) async fn get_time(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<TimeQuery>>,
 ) -> Result<JsonReply<TimeJson>, HttpError> {
     let text = query.text.unwrap_or_else(|| "now".to_owned());

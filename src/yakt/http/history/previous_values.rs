@@ -27,7 +27,7 @@ const FOLDED_LOOKUP_TIMEOUT_MS: i64 = 2_000;
 /// Finds old values for the entries of one request or stream. It holds no past state between two pages.
 #[derive(Clone)]
 pub(super) struct PreviousValues {
-    pub(super) context: HttpContext,
+    pub(super) context: Arc<HttpContext>,
     pub(super) past_states: PastStates,
     /// An image that this node has published, or the last state that was built from one. States shortly after it are
     /// built from it, and share its memory.

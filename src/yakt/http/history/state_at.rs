@@ -79,12 +79,12 @@ query_parameters! {
     }
 }
 
-impl FromRequestParts<HttpContext> for RequestedState {
+impl FromRequestParts<Arc<HttpContext>> for RequestedState {
     type Rejection = HttpError;
 
     async fn from_request_parts(
         parts: &mut Parts,
-        context: &HttpContext,
+        context: &Arc<HttpContext>,
     ) -> Result<Self, HttpError> {
         let Some(PinnedState(pinned)) = parts.extensions.get().cloned() else {
             return Self::select(parts, context).await;
@@ -98,7 +98,7 @@ impl FromRequestParts<HttpContext> for RequestedState {
 }
 
 impl RequestedState {
-    async fn select(parts: &mut Parts, context: &HttpContext) -> Result<Self, HttpError> {
+    async fn select(parts: &mut Parts, context: &Arc<HttpContext>) -> Result<Self, HttpError> {
         let query = Query::<StateAtQuery>::try_from_uri(&parts.uri);
         let Query(StateAtQuery { at: at_parameter }) =
             query.map_err(|error| HttpError::bad_request(format!("{error}.")))?;

@@ -80,7 +80,7 @@ query_parameters! {
 
 /// `GET /v1/watch`.
 pub(crate) async fn get_watch_stream(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(reader): Extension<SharedLogReader>,
     Extension(past_states): Extension<PastStates>,
     Extension(names): Extension<DeletedNames>,

@@ -1,6 +1,7 @@
 //! Changes for `broker_mgmt` and `client_mgmt` of the original YAKt endpoints, as records by key.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use axum::extract::{Extension, State};
 use axum::response::Response;
@@ -44,7 +45,7 @@ pub(in crate::http) const CURSOR: &[Parameter] = &[
 
 /// `POST broker_mgmt`.
 pub(in crate::http) async fn post_broker_mgmt(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(scheduler): Extension<PollScheduler>,
     Extension(warnings): Extension<QueryWarnings>,
     reader: ChangeReader,
@@ -57,7 +58,7 @@ pub(in crate::http) async fn post_broker_mgmt(
 
 /// `POST client_mgmt`.
 pub(in crate::http) async fn post_client_mgmt(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(scheduler): Extension<PollScheduler>,
     Extension(warnings): Extension<QueryWarnings>,
     reader: ChangeReader,

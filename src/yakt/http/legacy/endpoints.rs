@@ -109,7 +109,7 @@ pub(crate) struct NodeInfo {
 }
 
 /// `GET get_node_info`.
-pub(crate) async fn get_node_info(State(context): State<HttpContext>) -> JsonReply<NodeInfo> {
+pub(crate) async fn get_node_info(State(context): State<Arc<HttpContext>>) -> JsonReply<NodeInfo> {
     let state = context.user_visible_state();
     let quorum = &state.quorum;
     let caller = Caller::internal().with_kind(CallerKind::KafkaClient(""));
@@ -148,7 +148,7 @@ pub(super) type LegacyReply<T> = Result<JsonReply<WithWarning<T>>, HttpError>;
 
 /// A write request with its caller.
 pub(crate) struct LegacyRequest {
-    pub(super) context: HttpContext,
+    pub(super) context: Arc<HttpContext>,
     pub(super) caller: Arc<HttpCaller>,
     scheduler: PollScheduler,
     body: LenientFields,
@@ -157,10 +157,10 @@ pub(crate) struct LegacyRequest {
     warning_headers: QueryWarnings,
 }
 
-impl FromRequest<HttpContext> for LegacyRequest {
+impl FromRequest<Arc<HttpContext>> for LegacyRequest {
     type Rejection = Response;
 
-    async fn from_request(request: Request, context: &HttpContext) -> Result<Self, Response> {
+    async fn from_request(request: Request, context: &Arc<HttpContext>) -> Result<Self, Response> {
         let (Extension(caller), Extension(scheduler), Extension(warning_headers), JsonObject(body)) =
             <(Extension<_>, Extension<_>, Extension<_>, JsonObject)>::from_request(request, context)
                 .await?;
@@ -256,7 +256,7 @@ pub(crate) struct ActiveBrokers {
 
 /// `GET get_active_brokers`.
 pub(crate) async fn get_active_brokers(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
 ) -> Result<JsonReply<ActiveBrokers>, HttpError> {
     let state = context.current_state();
     check_has_log(&state)?;
@@ -267,7 +267,7 @@ pub(crate) async fn get_active_brokers(
 
 /// `POST get_broker_by_id`.
 pub(crate) async fn get_broker_by_id(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<RecordJson>, HttpError> {
     let name = body.get_text("internalUUID")?.or_else(|| body.get_text("brokerId").ok()?);
@@ -313,7 +313,7 @@ pub(crate) async fn create_topic(mut http_request: LegacyRequest) -> LegacyReply
 
 /// `POST get_topic_by_name`.
 pub(crate) async fn get_topic_by_name(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<RecordJson>, HttpError> {

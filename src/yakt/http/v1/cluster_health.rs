@@ -106,7 +106,7 @@ impl From<HealthProblem> for ProblemJson {
 
 /// `GET /v1/health`.
 pub(crate) async fn get_health(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
 ) -> JsonReply<ClusterHealthJson> {
     let mut health = context.health.assess(&context.leader).await;

@@ -81,7 +81,7 @@ struct ReplicaJson {
 
 /// `GET /v1/quorum`.
 pub(crate) async fn get_quorum(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     requested_state: RequestedState,
 ) -> JsonReply<QuorumJson> {
     let state = context.user_visible_state();
@@ -236,7 +236,7 @@ pub(crate) struct ClusterJson {
 
 /// `GET /v1/cluster`.
 pub(crate) async fn get_cluster(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     requested_state: RequestedState,
 ) -> JsonReply<ClusterJson> {
     let state = context.user_visible_state();
@@ -305,7 +305,9 @@ pub(crate) struct SnapshotsJson {
 }
 
 /// `GET /v1/snapshots`.
-pub(crate) async fn list_snapshots(State(context): State<HttpContext>) -> JsonReply<SnapshotsJson> {
+pub(crate) async fn list_snapshots(
+    State(context): State<Arc<HttpContext>>,
+) -> JsonReply<SnapshotsJson> {
     let state = context.current_state();
     let snapshots = state
         .snapshots
@@ -316,7 +318,7 @@ pub(crate) async fn list_snapshots(State(context): State<HttpContext>) -> JsonRe
 
 /// `POST /v1/snapshots`.
 pub(crate) async fn create_snapshot(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DryRun>>,
 ) -> Result<JsonReply<SnapshotJson>, HttpError> {
@@ -335,7 +337,7 @@ pub(crate) async fn create_snapshot(
 /// `GET /v1/snapshots/{id}`: the whole file, even if it is deleted during the transfer. It has everything
 /// that the log has, including salts and passwords.
 pub(crate) async fn download_snapshot(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     CheckedExtractor(Path(snapshot_id)): CheckedExtractor<Path<String>>,
     request: Request,

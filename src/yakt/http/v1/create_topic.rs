@@ -73,7 +73,7 @@ pub(crate) struct CreatedTopicJson {
 
 /// `POST /v1/topics`.
 pub(crate) async fn create_topic(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<CreatedTopicJson>, HttpError> {

@@ -248,7 +248,7 @@ pub(crate) struct Deltas {
 
 /// `GET /v1/deltas`.
 pub(crate) async fn get_deltas(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(scheduler): Extension<PollScheduler>,
     Extension(warnings): Extension<QueryWarnings>,
     short_connection: Option<Extension<ShortConnection>>,

@@ -1,5 +1,7 @@
 //! `/v1/brokers`, `/v1/acls` and `/v1/users`: registered brokers, ACLs, and users with passwords.
 
+use std::sync::Arc;
+
 use axum::Extension;
 use axum::extract::{Query, State};
 use axum::response::Response;
@@ -258,7 +260,7 @@ query_parameters! {
 
 /// `GET /v1/acls`.
 pub(crate) async fn get_acls(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<AclsQuery>>,

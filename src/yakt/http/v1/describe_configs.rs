@@ -99,7 +99,7 @@ impl EffectiveConfigJson {
 
 /// `GET /v1/topics/{name}/configs`.
 pub(crate) async fn get_topic_configs(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(files): Extension<BrokerFileCache>,
     requested_state: RequestedState,
@@ -134,7 +134,7 @@ pub(crate) async fn get_topic_configs(
 
 /// `GET /v1/brokers/{id}/configs`. `default` stands for the dynamic defaults of all brokers.
 pub(crate) async fn get_broker_configs(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(files): Extension<BrokerFileCache>,
     requested_state: RequestedState,

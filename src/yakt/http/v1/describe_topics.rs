@@ -39,7 +39,7 @@ query_parameters! {
 
 /// `GET /v1/topics/{name}`.
 pub(crate) async fn get_topic(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     requested_state: RequestedState,

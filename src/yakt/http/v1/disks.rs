@@ -1,5 +1,7 @@
 //! `GET /v1/disks`: the log directories of the brokers, with their sizes and their free space.
 
+use std::sync::Arc;
+
 use axum::Extension;
 use axum::extract::State;
 use serde::Serialize;
@@ -38,7 +40,7 @@ struct BrokerDisksJson {
 
 /// `GET /v1/disks`.
 pub(crate) async fn get_disks(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(cache): Extension<SizeCache>,
 ) -> Result<JsonReply<DisksJson>, HttpError> {
     let state = context.current_state();

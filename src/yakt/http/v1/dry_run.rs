@@ -83,7 +83,7 @@ pub(crate) struct PlanJson {
 
 /// `POST /v1/plan`. It needs the same permissions as the planned request.
 pub(crate) async fn plan_request(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<PlanJson>, HttpError> {

@@ -47,7 +47,7 @@ struct ElectQuery {
 
 /// `GET /v1/elect` plans, and `POST /v1/elect` elects.
 pub(crate) async fn elect_leaders(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     method: Method,
     uri: Uri,

@@ -132,7 +132,7 @@ impl ListedPartitionJson {
 
 /// `GET /v1/partitions`.
 pub(crate) async fn list_partitions(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     Extension(files): Extension<BrokerFileCache>,

@@ -163,7 +163,7 @@ struct TopicJson {
 
 /// `GET /v1/topics`.
 pub(crate) async fn list_topics(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     Extension(files): Extension<BrokerFileCache>,

@@ -63,7 +63,7 @@ type DemotionReply = Result<JsonReply<DemotionReport>, HttpError>;
 
 /// `GET /v1/brokers/{id}/can-stop` and `GET /v1/controllers/{id}/can-stop`.
 pub(crate) async fn get_stop_report(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<CanStopQuery>>,
@@ -76,7 +76,7 @@ pub(crate) async fn get_stop_report(
 
 /// `GET /v1/brokers/{id}/demote`.
 pub(crate) async fn get_demotion(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
 ) -> DemotionReply {
@@ -86,7 +86,7 @@ pub(crate) async fn get_demotion(
 
 /// `POST` and `DELETE /v1/brokers/{id}/demote`.
 pub(crate) async fn change_demotion(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
     method: Method,

@@ -26,7 +26,7 @@ query_parameters! {
 
 /// `GET /v1/moves/plan`. It needs the same permissions as the dry runs.
 pub(crate) async fn get_move_plan(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PlanQuery>>,
 ) -> Result<JsonReply<MovesReport>, HttpError> {

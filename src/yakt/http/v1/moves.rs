@@ -177,7 +177,7 @@ type MovesReply = Result<JsonReply<MovesReport>, HttpError>;
 
 /// `GET /v1/moves`.
 pub(crate) async fn get_moves(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Client,
 ) -> MovesReply {
     let request = MovesRequest {
@@ -191,7 +191,7 @@ pub(crate) async fn get_moves(
 
 /// `POST /v1/moves`.
 pub(crate) async fn change_moves(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Client,
     uri: Uri,
     _: EmptyBody,
@@ -207,7 +207,7 @@ pub(crate) async fn change_moves(
 
 /// `POST` and `DELETE /v1/brokers/{id}/decommission`.
 pub(crate) async fn change_decommission(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
     method: Method,
@@ -238,7 +238,7 @@ pub(crate) async fn change_decommission(
 
 /// `POST` and `DELETE /v1/rebalance`.
 pub(crate) async fn change_rebalance(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Client,
     method: Method,
     uri: Uri,
@@ -257,7 +257,7 @@ pub(crate) async fn change_rebalance(
 
 /// `POST` and `DELETE /v1/replication-factor`.
 pub(crate) async fn change_replication_factor(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Client,
     method: Method,
     uri: Uri,

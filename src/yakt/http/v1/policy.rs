@@ -51,7 +51,7 @@ type PolicyReply = Result<JsonReply<PolicyReport>, HttpError>;
 
 /// `GET /v1/policy`.
 pub(crate) async fn get_policy(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Client,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     requested_state: RequestedState,
@@ -85,7 +85,7 @@ fn listing_item_count(image: &Image, listing: &PolicyListing) -> usize {
 
 /// `PUT /v1/policy`.
 pub(crate) async fn replace_policy(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Client,
     CheckedExtractor(Query(dry_run)): CheckedExtractor<Query<DryRun>>,
     request: Request,
@@ -97,7 +97,7 @@ pub(crate) async fn replace_policy(
 
 /// `DELETE /v1/policy`.
 pub(crate) async fn clear_policy(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Client,
     CheckedExtractor(Query(dry_run)): CheckedExtractor<Query<DryRun>>,
     body: Result<EmptyBody, HttpError>,
@@ -109,7 +109,7 @@ pub(crate) async fn clear_policy(
 
 /// `PUT` and `DELETE /v1/topics/{name}/protection`.
 pub(crate) async fn change_topic_protection(
-    State(context): State<HttpContext>,
+    State(context): State<Arc<HttpContext>>,
     Extension(client): Client,
     CheckedExtractor(Path(topic)): CheckedExtractor<Path<String>>,
     CheckedExtractor(Query(dry_run)): CheckedExtractor<Query<DryRun>>,

@@ -1,5 +1,6 @@
 //! The environment of a real process.
 
+use std::cell::RefCell;
 use std::net::SocketAddr;
 use std::os::fd::AsFd;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -134,8 +135,13 @@ pub(crate) fn monotonic_time() -> Instant {
     Instant::now()
 }
 
+/// It is not for secrets. Each Metadata request needs one, so only the first one of a thread takes a system call.
 pub(crate) fn random_generator() -> SmallRng {
-    SmallRng::try_from_rng(&mut SysRng).expect("the operating system has random bytes")
+    thread_local! {
+        static SEEDS: RefCell<SmallRng> =
+            RefCell::new(SmallRng::try_from_rng(&mut SysRng).expect("the operating system has random bytes"));
+    }
+    SEEDS.with_borrow_mut(SmallRng::from_rng)
 }
 
 /// The size and the free space of the file system with this directory.
