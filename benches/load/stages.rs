@@ -26,6 +26,7 @@ mod power_loss;
 mod propagate;
 mod restart;
 pub(crate) mod scale;
+mod secured;
 mod migration;
 mod stock_broker;
 mod topics;
@@ -57,6 +58,10 @@ pub(crate) enum Stage {
     Load,
     /// CreateTopics at the leader of three controllers
     Three,
+    /// BrokerRegistration, one at a time and many
+    Register,
+    /// TLS, SCRAM and 100,000 ACLs: new connections, CreateTopics, Metadata and a snapshot
+    Secured,
     /// From a creation to the observers of the log
     Propagate,
     /// Up to two million partitions: creation, memory, disk, catch-up and restart
@@ -142,6 +147,8 @@ impl Stage {
                     | Self::Idle
                     | Self::Load
                     | Self::Three
+                    | Self::Register
+                    | Self::Secured
                     | Self::Scale
                     | Self::MetadataSpeed
                     | Self::Fencing
@@ -163,6 +170,8 @@ impl Stage {
             (
                 Self::Load
                 | Self::Three
+                | Self::Register
+                | Self::Secured
                 | Self::Scale
                 | Self::ConsistentReads
                 | Self::MetadataSpeed
@@ -237,6 +246,8 @@ async fn measure_stage(
         Stage::Start => restart::measure_restart(subject, env, workload, results).await,
         Stage::Load => load::measure_single_node(subject, env, workload, results).await,
         Stage::Three => load::measure_three_nodes(subject, env, workload, results).await,
+        Stage::Register => load::measure_registration(subject, env, workload, results).await,
+        Stage::Secured => secured::measure_secured_path(subject, env, workload, results).await,
         Stage::Propagate => propagate::measure_propagation(subject, env, workload, results).await,
         Stage::Scale => scale::measure_scaling(subject, env, workload, results).await,
         Stage::ManyPolls => many_polls::measure_many_polls(env, results).await,

@@ -24,6 +24,8 @@ const SIZING_PARTITIONS_MAX: usize = 1_000_000;
 #[rustfmt::skip]
 const TABLES: &[(&str, &str, &[&str])] = &[
     (BENCHMARKS, "writes", &["create.1.cold", "create.1.p50", "create.1.p99", "create.64", "three.1.p50", "three.64"]),
+    (BENCHMARKS, "registration", &["register.1.cpu", "register.64", "register.64.cpu"]),
+    (BENCHMARKS, "secured", &["secured.connect.rsa", "secured.connect.ec", "secured.create", "secured.metadata", "secured.snapshot"]),
     (BENCHMARKS, "metadata", &[
         "metadata.one.rate", "metadata.one.cpu", "metadata.10k.rate", "metadata.10k.cpu", "metadata.100k.rate", "metadata.100k.cpu",
     ]),

@@ -14,14 +14,14 @@ use testkit::client::{Client, check_error_code};
 use testkit::cluster::{Cluster, Environment, Subject, quorum_state};
 
 use super::BROKERS;
-use super::topics::{Allocate, CREATE_ONE_TOPIC, delete_request, topic_name};
+use super::topics::{Allocate, CREATE_ONE_TOPIC, Register, delete_request, topic_name};
 use crate::closed_loop::{Job, LoadConfig, LoadResult, run_load};
 use crate::fake_brokers::start;
 use crate::floor;
 use crate::plan::Workload;
 use crate::process;
 use crate::results::Results;
-use crate::warm_up::WarmUp;
+use crate::warm_up::{WarmUp, measure_warm};
 
 /// The names of these topics begin above those that others have made.
 const FIRST_NUMBER: u64 = 1 << 32;
@@ -75,6 +75,32 @@ pub(super) async fn measure_single_node(
     results.record(subject, "allocate.64", measurement.result.requests_per_second);
     results.record(subject, "allocate.64.p99", measurement.result.latencies.quantile_ms(0.99));
     results.record(subject, "allocate.64.cpu", measurement.cpu_seconds);
+    Ok(())
+}
+
+/// One controller. Each of 64 brokers registers again and again.
+pub(super) async fn measure_registration(
+    subject: Subject,
+    env: &Environment,
+    workload: &Workload,
+    results: &mut Results,
+) -> Result<()> {
+    let mut cluster = Cluster::start(env, subject, 1, "").await?;
+    let bench = Bench::new(&mut cluster, workload).await?;
+    let register = Register::new(&cluster.id, bench.client.versions());
+    for connections in [64, 1] {
+        let run = async || bench.run_load(connections, 1, workload.load_duration, register).await;
+        for seconds in
+            measure_warm(subject, workload, async || Ok(run().await?.cpu_seconds)).await?
+        {
+            results.record(subject, &format!("register.{connections}.cpu"), seconds);
+        }
+        results.record(
+            subject,
+            &format!("register.{connections}"),
+            run().await?.result.requests_per_second,
+        );
+    }
     Ok(())
 }
 
@@ -176,7 +202,7 @@ impl Bench {
     }
 
     /// One measured load of CreateTopics.
-    async fn measure_topic_creation(
+    pub(super) async fn measure_topic_creation(
         &self,
         connections: usize,
         depth: usize,

@@ -6,11 +6,13 @@ use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, BrokerHeartbeatRequest,
-    BrokerHeartbeatResponse, BrokerId, CreateTopicsRequest, CreateTopicsResponse,
-    DeleteTopicsRequest, DeleteTopicsResponse, TopicName,
+    BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest, BrokerRegistrationResponse,
+    CreateTopicsRequest, CreateTopicsResponse, DeleteTopicsRequest, DeleteTopicsResponse,
+    TopicName,
 };
 use kafka_protocol::protocol::{Decodable, StrBytes};
-use testkit::client::check_error_code;
+use testkit::broker::BrokerIdentity;
+use testkit::client::{Versions, check_error_code};
 
 use crate::closed_loop::Job;
 use crate::fake_brokers::Broker;
@@ -155,6 +157,32 @@ impl Job for Allocate {
     }
 
     fn check_response(self, response: &AllocateProducerIdsResponse) -> Result<()> {
+        check_error_code(response.error_code)
+    }
+}
+
+/// Registers 64 brokers in turn, each always as the same process.
+#[derive(Clone, Copy)]
+pub(super) struct Register(&'static [BrokerRegistrationRequest]);
+
+impl Register {
+    pub(super) fn new(cluster_id: &str, versions: &Versions) -> Self {
+        let requests = (1..=64).map(|id| {
+            BrokerIdentity::random(id, 30_000)
+                .registration_request(cluster_id, versions.supported_features())
+        });
+        Self(requests.collect::<Vec<_>>().leak())
+    }
+}
+
+impl Job for Register {
+    type Request = BrokerRegistrationRequest;
+
+    fn build_request(self, number: u64) -> BrokerRegistrationRequest {
+        self.0[number as usize % self.0.len()].clone()
+    }
+
+    fn check_response(self, response: &BrokerRegistrationResponse) -> Result<()> {
         check_error_code(response.error_code)
     }
 }
