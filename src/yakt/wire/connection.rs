@@ -381,7 +381,7 @@ impl ConnectionTask {
                 || self
                     .in_flight
                     .iter()
-                    .any(|request| !connection_threads::is_write(request.api_key));
+                    .any(|request| connection_threads::is_read(request.api_key));
             if is_reading && self.group == ThreadGroup::Clients {
                 return false;
             }

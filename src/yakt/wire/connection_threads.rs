@@ -19,6 +19,9 @@ use super::connection_limits::{ConnectionClass, ConnectionLimits};
 
 /// A longer request is checked and decoded only in its turn.
 pub(super) const SHORT_REQUEST_BYTES_MAX: usize = 4 * 1024;
+/// Brokers send these before they show who they are, and when they log in again.
+const LOGIN_APIS: [ApiKey; 3] =
+    [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate];
 /// Most addresses of brokers and controllers that are remembered.
 const NODE_ADDRESSES_MAX: usize = 2 * ConnectionLimits::MOST.brokers;
 
@@ -47,12 +50,10 @@ impl NextRequest {
     /// `None`: it is answered where the connection is.
     pub(super) fn thread_group(&self) -> Option<ThreadGroup> {
         let is_short_write = self.is_short && is_write(self.key);
+        let is_part_of_login = LOGIN_APIS.iter().any(|api| *api as i16 == self.key);
         let is_for_quorum = match self.class {
             ConnectionClass::Controller => true,
-            _ if self.key == ApiKey::ApiVersions as i16
-                && self.is_short
-                && !self.is_admitted_client =>
-            {
+            _ if is_part_of_login && self.is_short && !self.is_admitted_client => {
                 return None;
             }
             ConnectionClass::Broker => {
@@ -68,6 +69,13 @@ impl NextRequest {
 pub(super) fn is_write(key: i16) -> bool {
     api::find(key)
         .is_some_and(|row| matches!(row.kind, ApiHandler::Write(_)) || row.key == ApiKey::Envelope)
+}
+
+/// Whether the request is answered from the state of this node.
+pub(super) fn is_read(key: i16) -> bool {
+    api::find(key).is_some_and(|row| {
+        matches!(row.kind, ApiHandler::Read(_)) || row.key == ApiKey::DescribeQuorum
+    })
 }
 
 /// The threads of a node's connections, and the lines of their TLS handshakes.
@@ -137,6 +145,7 @@ mod tests {
             (Client, ApiKey::CreateTopics, true, false, Some(Clients)),
             (Client, ApiKey::CreateTopics, true, true, Some(Quorum)),
             (Client, ApiKey::CreateTopics, false, true, Some(Clients)),
+            (Broker, ApiKey::SaslHandshake, true, false, None),
             (Broker, ApiKey::Fetch, true, false, Some(Quorum)),
             (Broker, ApiKey::AlterPartition, false, false, Some(Quorum)),
             (Broker, ApiKey::Envelope, true, false, Some(Quorum)),
