@@ -21,7 +21,7 @@ use crate::closed_loop::{Job, LoadConfig, run_load};
 use crate::fake_brokers::FakeBrokers;
 use crate::kafka_reader::PARTITION_BYTES_MIN;
 use crate::plan::Workload;
-use crate::process::cpu_seconds;
+use crate::process::{cpu_seconds, wait_until_idle};
 use crate::results::Results;
 use crate::tls_and_login::{KeyType, SCRAM_USERS, ScramSetup};
 use crate::warm_up::measure_warm;
@@ -31,7 +31,8 @@ const ACLS_PER_REQUEST: usize = 5_000;
 const OTHER_USERS: usize = 1_000;
 /// The partitions of a Metadata response, in topics of 100, and those of the snapshot.
 const LISTED_PARTITIONS: usize = 10_000;
-const SNAPSHOT_PARTITIONS: usize = 300_000;
+const SNAPSHOT_PARTITIONS: usize = 500_000;
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 const FETCH_BYTES: i32 = 8 * 1024 * 1024;
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:node\n";
 /// Kafka's numbers in ACLs.
@@ -199,6 +200,8 @@ impl RequestRows<'_> {
     ) -> Result<()> {
         add_partitions(cluster, LISTED_PARTITIONS..SNAPSHOT_PARTITIONS).await?;
         let node = &cluster.nodes[0];
+        // The controller writes its snapshot.
+        wait_until_idle(node.pid(), SNAPSHOT_TIMEOUT).await;
         let download = async || {
             let stats =
                 fetch_whole_log(&node.address, &cluster.id, FIRST_REPLICA, FETCH_BYTES, None)
