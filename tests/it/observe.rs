@@ -339,7 +339,7 @@ async fn observer_resumes_after_a_kill_and_marks_a_gap() {
     quorum.state().stopped.extend([0, 1]);
     let mut observer = setup.spawn_observer(&[]);
     wait_for_output(&mut observer, "cannot follow").await;
-    assert_eq!(setup.topics("").await, ["orders"]);
+    assert_eq!(setup.topics("consistent=false").await, ["orders"]);
     quorum.state().stopped.clear();
     let end = quorum.commit(&topic("second"));
     setup.wait_for_offset(end).await;

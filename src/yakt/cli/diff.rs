@@ -135,7 +135,8 @@ fn compare_states(args: &DiffArgs) -> anyhow::Result<bool> {
         }
     }
     lines.flush()?;
-    if let Some(offset) = moment.filter(|_| can_be_undone && !args.json) {
+    // At the offset 0 the cluster did not exist.
+    if let Some(offset) = moment.filter(|offset| *offset > 0 && can_be_undone && !args.json) {
         let cluster: String = args
             .from
             .iter()

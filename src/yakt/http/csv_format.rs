@@ -91,7 +91,6 @@ pub(super) const TOPICS: &CsvFormat = &CsvFormat {
         "states",
         "config",
         "assumed",
-        "retention_bytes",
     ],
 };
 /// `/v1/partitions`.
