@@ -83,7 +83,7 @@ run_commands | awk '
 find ./?? -type f | sort | while read -r file; do
   case $file in
     *.checkpoint) echo "kafka-dump-log --cluster-metadata-decoder --files $file" ;;
-    *) echo "== $file" >&2; [ "$(basename "$file")" != meta.properties ] || sed 2d "$file" >&2 ;;
+    *) echo "== $file" >&2; [ "$(basename "$file")" != meta.properties ] || sed 2d "$file" | LC_ALL=C sort >&2 ;;
   esac
 done 2>others.txt | tools |
   sed -nE -e 's/^\$ .* (.*)/== \1/p' -e 's/^\| offset: ([0-9]+).*headerKeys: \[\] /\1 /p' |
