@@ -57,8 +57,8 @@ pub(crate) struct ConfirmedRead;
 /// The error is the reason of the failure.
 type Confirmation = Shared<BoxedFuture<Result<(), String>>>;
 
-/// The confirmations of one router. Clones share them.
-#[derive(Clone, Default)]
+/// The confirmations of one router.
+#[derive(Default)]
 pub(super) struct ReadConfirmations {
     /// The confirmation that has not begun yet.
     next: Arc<Mutex<Option<Confirmation>>>,
@@ -100,10 +100,14 @@ impl ReadConfirmations {
 
     fn join_next(&self, context: &Arc<HttpContext>) -> Confirmation {
         let begin = || {
-            let (Self { next, running }, context) = (self.clone(), context.clone());
+            // `next` holds this future. With a strong reference back, a node that stops meanwhile would never close its log.
+            let next = Arc::downgrade(&self.next);
+            let (running, context) = (Arc::clone(&self.running), Arc::clone(context));
             let confirmation: BoxedFuture<_> = Box::pin(async move {
                 let _running = running.lock().await;
-                lock(&next).take();
+                if let Some(next) = next.upgrade() {
+                    lock(&next).take();
+                }
                 timeout(CONFIRMATION_TIMEOUT, catch_up(&context))
                     .await
                     .unwrap_or_else(|_| Err(NO_ANSWER.to_owned()))

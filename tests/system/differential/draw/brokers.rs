@@ -1,7 +1,6 @@
 //! Generates the requests that brokers send for themselves, and `UnregisterBroker`.
 
 use anyhow::Result;
-use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, BrokerHeartbeatRequest, BrokerId, BrokerRegistrationRequest,
     UnregisterBrokerRequest,

@@ -70,7 +70,7 @@ fn controller_registration(generator: &mut Generator<'_>) -> ControllerRegistrat
         .with_min_supported_version(7)
         .with_max_supported_version(33);
     // Before a controller can be unregistered, only Kafka lets one that is not a voter block a feature.
-    let level = generator.image.features().level(METADATA_VERSION);
+    let level = generator.image.features().metadata_version().unwrap_or(0);
     let other_features = FEATURES.iter().filter(|feature| feature.name != METADATA_VERSION);
     let other_features =
         other_features.filter(|_| level < gate::CONTROLLER_UNREGISTRATION).map(|feature| {
