@@ -29,6 +29,9 @@ class Client(threading.Thread):
     """Sends requests until stopped. After an indeterminate response it continues as a new client, because the request
     may still take effect."""
 
+    # The query of a read. Releases up to 0.7.0 confirm one only on request.
+    read_query = ""
+
     def __init__(self, seed, number, cluster, epochs, history, over, pause_seconds=0.01):
         super().__init__(daemon=True)
         self.rng = random.Random(seed * 1_000 + number)
@@ -117,7 +120,7 @@ class Client(threading.Thread):
 
     def read(self, name, _count):
         try:
-            told, _ = self.node.request_json(f"/v1/topics/{name}")
+            told, _ = self.node.request_json(f"/v1/topics/{name}{self.read_query}")
         except urllib.error.HTTPError as error:
             if error.code == 404:
                 return "ok", "", 0

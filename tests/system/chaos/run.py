@@ -288,6 +288,8 @@ def main():
     parser.add_argument("--gray-only", type=parse_turns)
     parser.add_argument("--upgrade-to", metavar="PROGRAM", help="no faults: the nodes get this program, one by one")
     args = parser.parse_args()
+    if args.upgrade_to:
+        client.Client.read_query = "?consistent=true"
     shutil.rmtree(args.directory, ignore_errors=True)
     os.makedirs(args.directory)
     if args.brokers:
