@@ -66,7 +66,7 @@ const CONSISTENT: Parameter = Parameter {
     name: read_confirmation::CONSISTENT,
     description: "false: answer from this node's own state, with a warning, even if no leader confirms that it is current.",
     kind: ParameterKind::Schema(
-        r#"{"anyOf": [{"type": "boolean"}, {"enum": [0, 1, "yes", "no", ""]}]}"#,
+        r#"{"anyOf": [{"type": "boolean"}, {"type": "string", "enum": ["0", "1", "yes", "no", ""]}]}"#,
     ),
 };
 

@@ -67,8 +67,8 @@ query_parameters! {
     pub(crate) struct WatchQuery {
         /// The last id, or an end offset: only changes after it; default: only new changes.
         after: Option<String> = Schema(CURSOR_SCHEMA),
-        /// It has no effect: ids are always cursors.
-        cursors: Option<String> = Schema(r#"{"type": "boolean", "enum": [true]}"#),
+        /// It can only be true, and has no effect: ids are always cursors.
+        cursors: Option<String> = Flag,
         /// true: add the old values of configurations, quotas, replicas and leaders.
         before: Option<String> = Flag,
         /// true: at most 20 changes in an entry.
