@@ -174,8 +174,11 @@ async fn all_voters_give_up_if_one_lacks_the_code() {
         assert!(!outage.cluster.nodes[voter].data_dir().join("migration").exists());
         outage.cluster.start_node(voter).unwrap();
     }
-    // A voter that has only a part of the marks would need another code.
-    wait_until_voters_have_the_log(&mut outage).await;
+    // A voter that has only a part of the marks would need another code. One that catches up can get all entries at once,
+    // and stores how far they are committed only with later ones.
+    for _ in 0..2 {
+        wait_until_voters_have_the_log(&mut outage).await;
+    }
 
     for process in &[0, 1, 2].map(|voter| start_migration(&mut outage, voter, &code)) {
         wait_until_migrated(process).await;
