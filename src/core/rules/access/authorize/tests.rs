@@ -365,6 +365,8 @@ impl std::io::Write for LogBuffer {
 fn large_request_caps_log_lines_but_counts_all() {
     let mut fixture = cluster_with_acls([parse_entry("A READ User:a t")].into_iter());
     fixture.caller.principal = "User:a".into();
+    // With only one dispatcher, tracing asks the thread that first reaches a log line, and that can be another test.
+    let _second_dispatcher = tracing::Dispatch::new(tracing_subscriber::registry());
     let output = LogBuffer::default();
     let writer = output.clone();
     let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone()).finish();
