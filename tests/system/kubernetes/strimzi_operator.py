@@ -1,4 +1,4 @@
-"""Runs the steps of docs/strimzi.md and docs/strimzi-migrate.md with Strimzi's operator: see scripts/suites/kubernetes --help."""
+"""Runs the steps of docs/strimzi.md with Strimzi's operator: see scripts/suites/kubernetes --help."""
 
 import argparse
 import re
@@ -9,7 +9,7 @@ import strimzi_images
 from strimzi_cluster import KAFKA, POOL, StrimziCluster
 from strimzi_images import STOCK, WITH_YAKT
 
-MIGRATION = "strimzi-migrate.md", "Migrate to YAKt"
+MIGRATION = "strimzi.md", "Migrate to YAKt"
 
 
 def expect_healthy(kafka: StrimziCluster) -> None:

@@ -1,4 +1,4 @@
-"""The steps of docs/strimzi-migrate.md without Kubernetes, and accidents during them."""
+"""The migrations of docs/strimzi.md without Kubernetes, and accidents during them."""
 
 import hashlib
 import os
