@@ -1,5 +1,6 @@
-"""Whether docs/reference/messages.md has a row for each warning and error of the log and for each problem, and names only
-messages that exist; and whether the index in docs/troubleshoot.md names each problem and each alert, and no others."""
+"""Whether docs/reference/messages.md has a row for each warning and error of the log, names the critical problems, and names
+only messages and problems that exist; and whether the index in docs/troubleshoot.md names each problem and each alert, and no
+others."""
 
 import re
 import sys
@@ -15,7 +16,7 @@ GENERAL_ALERT = "KafkaClusterHasProblem"
 
 
 def rows() -> list[str]:
-    """The first cells of all tables whose header begins with `message`."""
+    """The messages in the first cells of all tables whose header begins with `message`. `<br>` separates those of one cell."""
     found: list[str] = []
     is_ours = False
     for line in PAGE.read_text().splitlines():
@@ -24,7 +25,7 @@ def rows() -> list[str]:
         elif line.startswith("| message"):
             is_ours = True
         elif is_ours and not line.startswith("| ---"):
-            found.append(line.split("|")[1].strip())
+            found += line.split("|")[1].strip().split("<br>")
     return found
 
 
@@ -32,9 +33,9 @@ def alerts() -> set[str]:
     return set(re.findall(r"- alert: (\w+)", (REPOSITORY / "packaging" / "alerts.yml").read_text()))
 
 
-def problems() -> set[str]:
+def problems(severity: str = "Critical|Warning") -> set[str]:
     source = (REPOSITORY / "src/core/health/problem_kinds.rs").read_text()
-    return set(re.findall(r'"(\w+)", (?:Critical|Warning),', source))
+    return set(re.findall(rf'"(\w+)", (?:{severity}),', source))
 
 
 def names_in_column(text: str, column: int) -> set[str]:
@@ -43,10 +44,21 @@ def names_in_column(text: str, column: int) -> set[str]:
     return {name for cell in cells for name in re.findall(r"`(\w+)`", cell)}
 
 
-def differences(page: Path, listed: set[str], existing: set[str]) -> list[str]:
+def differences(page: Path, listed: set[str], existing: set[str], kind: str) -> list[str]:
     name = page.relative_to(REPOSITORY)
-    missing = [f"{name}: {it} has no row" for it in sorted(existing - listed)]
-    return missing + [f"{name}: {it} is neither a problem nor an alert" for it in sorted(listed - existing)]
+    missing = [f"{name}: the {kind} {it} is missing" for it in sorted(existing - listed)]
+    return missing + [f"{name}: {it} is no {kind}" for it in sorted(listed - existing)]
+
+
+def problem_differences() -> list[str]:
+    section = PAGE.read_text().split("\n## Problems\n")[1].split("\n#")[0]
+    critical = section.split("These problems are critical")[1].split("\n\n")[0]
+    with_condition = names_in_column(section, 1)
+    return [
+        *differences(PAGE, set(re.findall(r"`(\w+)`", critical)), problems("Critical"), "critical problem"),
+        *differences(PAGE, with_condition, with_condition & problems(), "problem"),
+        *differences(INDEX, names_in_column(INDEX.read_text(), 2), (problems() | alerts()) - {GENERAL_ALERT}, "problem or alert"),
+    ]
 
 
 def has(text: str, row: str) -> bool:
@@ -63,8 +75,7 @@ def main() -> None:
         f"src/{file}: {text}: it has no row" for text, file in logged.items() if not any(has(text, it) for it in listed)
     ]
     failures += [f"{row}: src has no such message" for row in listed if not has(known, row)]
-    failures += differences(PAGE, names_in_column(PAGE.read_text().split("\n## Problems\n")[1].split("\n#")[0], 1), problems())
-    failures += differences(INDEX, names_in_column(INDEX.read_text(), 2), (problems() | alerts()) - {GENERAL_ALERT})
+    failures += problem_differences()
     for it in failures:
         print(it)
     print(f"{len(logged) + len(listed) - len(failures)} passed, {len(failures)} failed")
