@@ -6,11 +6,11 @@ import json
 import re
 import subprocess
 import sys
-import urllib.error
+from collections import defaultdict
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from run_examples import comparable
 from source_patterns import (
     REPOSITORY,
     check_metric_names,
@@ -134,6 +134,10 @@ def code_of(value: str) -> str:
     return f"`{value}`" if value else ""
 
 
+def codes_of(values: Iterable[str]) -> str:
+    return ", ".join(f"`{it}`" for it in values)
+
+
 # Commands
 
 
@@ -142,23 +146,25 @@ def read_help(yakt: Path, *words: str) -> str:
 
 
 def commands(yakt: Path) -> str:
-    def help_of(*words: str) -> str:
-        return read_help(yakt, *words).split("\nA FILE that describes a controller")[0].strip()
-
-    names = re.findall(r"^  ([a-z-]+) ", help_of().split("\nOptions:")[0], re.MULTILINE)
     text = [
         "# Commands",
         NOTE,
-        "Options of each command, as `yakt COMMAND --help` prints them. [Security rules](security.md#permissions-of-commands) has the permissions that they need.",
-        "HOST:PORT is the address of a controller listener. Instead of addresses, most commands take the properties file of a node.",
+        (
+            "This page lists the commands of `yakt`. **`yakt COMMAND --help` describes all options of a command**, and the Debian package "
+            "installs the same texts as manual pages, such as `man yakt-status`. [Forms of input](input.md) has the forms of addresses and times, "
+            "and [Security rules](security.md#permissions-of-commands) has the permissions that the commands need."
+        ),
     ]
-    for name in names:
-        lines = "\n".join(f"    {line}".rstrip() for line in help_of(name).splitlines())
-        text += [f"## yakt {name}", lines]
+    overview = read_help(yakt).split("\nOptions:")[0]
+    groups = re.findall(r"^(\w.*):\n((?:  .*\n)+)", overview, re.MULTILINE)
+    assert groups, "yakt --help lists its commands in groups"
+    for title, lines in groups:
+        rows = [f"| `{name}` | {about}. |" for name, about in (it.split(maxsplit=1) for it in lines.splitlines())]
+        text += [f"## {title}", "\n".join(["| command | purpose |", "| --- | --- |", *rows])]
     return page(text)
 
 
-# A node with some content
+# A running node
 
 
 class SampleNode(Node):
@@ -181,15 +187,9 @@ class SampleNode(Node):
         if not self.wait_ready(60):
             raise SystemExit(f"no node is ready, see {folder}")
 
-    def request(self, method: str, path: str, body: Json = None) -> tuple[int, str]:
-        """The status and the text of the response; 0 without a response."""
-        try:
-            with self.open(path, body, method) as response:
-                return response.status, response.read(200_000).decode(errors="replace")
-        except urllib.error.HTTPError as error:
-            return error.code, error.read().decode()
-        except OSError:
-            return 0, ""
+    def read_text(self, path: str) -> str:
+        with self.open(path, None, "GET") as response:
+            return response.read().decode()
 
 
 # Metrics that the node of this script lacks, because it has neither an authorizer nor a certificate.
@@ -202,39 +202,54 @@ CONDITIONAL_METRICS = [
 ]
 
 
+# The domain and the group of a metric of Kafka's, such as kafka_server_raft_metrics_.
+KAFKA_PREFIX = re.compile(r"kafka_[a-z]+_(?:(?:[a-z]+_)+?metrics|[a-z]+)_")
+
+
+def kafka_metrics_table(names: Iterable[str]) -> str:
+    """A row for each prefix. Two spellings of a prefix share a row."""
+    endings: dict[str, list[str]] = defaultdict(list)
+    for name in sorted(it for it in names if not re.search(r"_value$|_\d+thpercentile$", it)):
+        prefix = KAFKA_PREFIX.match(name)
+        assert prefix, f"{name} has a domain and a group"
+        endings[prefix[0]].append(name[prefix.end() :])
+    spellings: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for spelling, group in endings.items():
+        spellings[spelling.replace("_", ""), codes_of(group)].append(spelling)
+    rows = [f"| {codes_of(prefixes)} | {group} |" for (_, group), prefixes in spellings.items()]
+    return "\n".join(["| the name begins with | and ends with |", "| --- | --- |", *rows])
+
+
 def metrics(node: SampleNode) -> str:
-    lines = node.request("GET", "/metrics")[1].splitlines()
+    # The state of each broker is a metric only while one is registered.
+    fields = {"brokerId": 1, "brokerHost": "127.0.0.1", "brokerPort": node.kafka_port}
+    node.open("/register_broker", {"name": "RegisterBrokerRecord", "fields": fields}, "POST").close()
+    lines = node.read_text("/metrics").splitlines()
     about = dict(it.split(" ", 3)[2:] for it in lines if it.startswith("# HELP"))
     kinds = dict(it.split(" ", 3)[2:] for it in lines if it.startswith("# TYPE"))
-    text = [
-        "# Metrics",
-        NOTE,
-        (
-            "`/metrics` on every controller. Names that begin with `kafka_` are those of Kafka's controller, so that its dashboards work. "
-            "[monitor.md](../monitor.md) says which of them matter, and has the alerts."
-        ),
-    ]
-    head = ["| metric | type | labels | meaning |", "| --- | --- | --- | --- |"]
-    rows = [*head]
+    rows = ["| metric | type | labels | meaning |", "| --- | --- | --- | --- |"]
     # The sample node can have one of these for a while, as when a problem names its broker.
     conditional = {row.split("`")[1] for row in CONDITIONAL_METRICS}
-    own = sorted(it for it in kinds if not it.startswith("kafka_") and it not in conditional)
-    names = own + sorted(
-        it for it in kinds if it.startswith("kafka_") and not re.search(r"_value$|_\d+thpercentile$", it)
-    )
-    for name in names:
-        kind = kinds[name]
-        if name == names[len(own)]:
-            text += ["## YAKt", "\n".join(rows + CONDITIONAL_METRICS), "## Kafka's controller"]
-            text.append(
-                "Dashboards for Kafka look for some of these names with `_value` at the end, and for quantiles like `_99thpercentile`. They are there, too."
-            )
-            rows = [*head]
+    for name in sorted(it for it in kinds if not it.startswith("kafka_") and it not in conditional):
         samples = [it for it in lines if re.match(rf"{name}(_total|_bucket|_sum|_count|_info)?[{{ ]", it)]
         labels = sorted({label for it in samples for label in re.findall(r'(\w+)="', it)} - {"le"})
-        rows.append(f"| `{name}` | {kind} | {', '.join(labels)} | {about.get(name, '')} |")
-    text.append("\n".join(rows))
-    return page(text)
+        rows.append(f"| `{name}` | {kinds[name]} | {', '.join(labels)} | {about.get(name, '')} |")
+    return page(
+        [
+            "# Metrics",
+            NOTE,
+            "Every controller serves these metrics at `/metrics`. [Monitor the cluster](../monitor.md) shows how to set up Prometheus and the alerts.",
+            "## YAKt",
+            "\n".join(rows + CONDITIONAL_METRICS),
+            "## Kafka's controller",
+            (
+                "These metrics have the names that the JMX exporter gives those of Kafka's controller, so that its dashboards work. "
+                "**`/metrics` has the type, the labels and the meaning of each.** Some also exist with `_value` at the end, and quantiles "
+                "also with an ending like `_99thpercentile`."
+            ),
+            kafka_metrics_table(it for it in kinds if it.startswith("kafka_")),
+        ]
+    )
 
 
 # Kafka's protocol
@@ -275,8 +290,8 @@ def kafka_apis(node: SampleNode) -> str:
 
 # HTTP
 
-LINES_MAX = 24
-SECONDS_OF_STREAM = 1
+PERMISSION_PREFIX = "Required permission if authorizer.class.name is set: "
+PERMISSION_OF_CHANGES = "that of the list of each object"
 
 PAGES = (
     "A list that has more rows than its `limit` returns `next`, which the next request passes unchanged as `from`, to any controller. A row "
@@ -299,42 +314,35 @@ SECTIONS = {
     "v1": "## Version 1",
     "monitoring": "## Health and metrics",
     "original": (
-        "## Original API\n\nThese routes read and [write single records](../programs.md#the-original-endpoints). Some have two spellings. "
+        "## Original API\n\nThese routes read and [write single records](../programs.md#the-original-endpoints). "
         "New programs should use `/v1` and Kafka's protocol. Each route that takes a broker's `internalUUID` also takes its id.\n\n"
         "A successful write has the field `warning` and the header `YAKt-Warning` if it has ignored an unknown field, if its topic has no partitions "
-        "or a gap in their ids, or if its reassignment waits for a broker that was registered over HTTP.\n\n"
-        "The following calls fail:\n\n" + "\n".join(ORIGINAL_ERRORS)
+        "or a gap in their ids, or if its reassignment waits for a broker that was registered over HTTP."
     ),
 }
 
 
-def delta_kinds(schemas: Json) -> str:
+def delta_kinds(schemas: Json) -> list[str]:
     """The key and the value of each kind of change in /v1/deltas."""
 
-    def resolve(reference: Json) -> Json:
-        return schemas[reference["$ref"].rpartition("/")[2]]
+    def schema_name(reference: Json) -> str:
+        return reference["$ref"].rpartition("/")[2]
 
-    variants = [resolve(it)["properties"] for it in schemas["DeltaJson"]["oneOf"]]
+    variants = [schemas[schema_name(it)]["properties"] for it in schemas["DeltaJson"]["oneOf"]]
     deletions = {it["kind"]["const"]: it["value"] for it in variants if it["op"]["const"] == "delete"}
-    text = [
-        "## Keys and values of deltas",
-        "Each change in [`/v1/deltas`](#get-v1deltas) has a `kind`, a `key`, an `op` and a `value`. The first three are strings.",
-    ]
+    rows = ["| kind | key | deletion | schema of the value |", "| --- | --- | --- | --- |"]
     for variant in (it for it in variants if it["op"]["const"] == "set"):
         kind = variant["kind"]["const"]
         deletion = deletions[kind]["description"] if kind in deletions else "This kind is never deleted."
-        fields = resolve(variant["value"])["properties"]
-        rows = [f"| `{name}` | {it['description']} |" for name, it in fields.items()]
-        text += [f"### Kind `{kind}`", f"Key: {variant['key']['description']} {deletion}"]
-        text.append("\n".join(["| field of the value | meaning |", "| --- | --- |", *rows]))
-    return "\n\n".join(text)
-
-
-def body_fields(operation: Json) -> list[Json]:
-    """The fields of a JSON body, in the form of parameters. Records have examples instead."""
-    body = operation.get("requestBody", {}).get("content", {}).get("application/json", {})
-    fields = body.get("schema", {}).get("properties", {})
-    return [] if "fields" in fields else [it | {"name": name, "in": "body"} for name, it in fields.items()]
+        rows.append(f"| `{kind}` | {variant['key']['description']} | {deletion} | `{schema_name(variant['value'])}` |")
+    return [
+        "## Keys and values of deltas",
+        (
+            "Each change in `/v1/deltas` has a `kind`, a `key`, an `op` and a `value`. The first three are strings. "
+            "`/openapi.json` describes the fields of each value, under `components.schemas`."
+        ),
+        "\n".join(rows),
+    ]
 
 
 def format_leaderless_routes(document: dict[str, Any]) -> str:
@@ -346,24 +354,39 @@ def format_leaderless_routes(document: dict[str, Any]) -> str:
     return ", ".join(f"`{path}`" for path, operations in document["paths"].items() if "get" in operations and is_leaderless(operations["get"]))
 
 
-def meaning(parameter: Json) -> str:
-    """The description of a parameter, with its values if it has a fixed set."""
-    description: str = parameter.get("description", "")
-    values = parameter.get("schema", {}).get("enum", [])
-    if all(re.search(rf"\b{re.escape(str(value))}\b", description) for value in values):
-        return description
-    return f"{description} Values: {', '.join(f'`{value}`' for value in values)}."
+def format_permission(operation: Json) -> str:
+    permission: str = operation.get("description", "").removeprefix(PERMISSION_PREFIX).removesuffix(".")
+    return "[that of each object](changes.md#what-a-user-sees)" if permission.startswith(PERMISSION_OF_CHANGES) else permission or "none"
+
+
+def routes_table(document: dict[str, Any], tag: str) -> str:
+    """A row for each route. Two spellings of a route share a row."""
+    spellings: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for path, operations in sorted(document["paths"].items()):
+        for method, operation in sorted(operations.items()):
+            if operation["tags"][0] == tag:
+                spellings[method, operation["summary"]].append(path)
+    rows = ["| route | purpose | parameters | permission |", "| --- | --- | --- | --- |"]
+    for (method, summary), paths in spellings.items():
+        operation = document["paths"][paths[0]][method]
+        names = [it["name"] for it in operation["parameters"] if it["in"] == "query" and it["name"] != "consistent"]
+        routes = codes_of(f"{method.upper()} {it}" for it in paths)
+        rows.append(f"| {routes} | {summary} | {codes_of(names)} | {format_permission(operation)} |")
+    return "\n".join(rows)
 
 
 def http(node: SampleNode) -> str:
-    document = json.loads(node.request("GET", "/openapi.json")[1])
+    document = json.loads(node.read_text("/openapi.json"))
     text = [
         "# HTTP API",
         NOTE,
         (
-            "Every controller answers at `yakt.http.listeners`, by default http://127.0.0.1:5012. `/openapi.json` describes the same routes for programs. "
-            "[Secure HTTP](../secure-http.md) says who may call them."
+            "Every controller answers at `yakt.http.listeners`, by default http://127.0.0.1:5012. This page lists the routes, with the parameters of "
+            "their queries, and the permissions that they need if `authorizer.class.name` is set. [Secure HTTP](../secure-http.md) shows how to log in."
         ),
+        "**`/openapi.json` describes each parameter, the body of each request, and the fields of each response.** This command prints the description of one route:",
+        """    curl -s http://127.0.0.1:5012/openapi.json | jq '.paths["/v1/topics"].get'""",
+        "These rules apply to all routes:",
         (
             "- Every response has the headers `YAKt-Offset`, the end offset of the state that it shows, and `YAKt-Time`.\n"
             "- A read shows each change that was acknowledged before it began. A controller that cannot confirm that answers 503, with `Retry-After`. "
@@ -373,137 +396,12 @@ def http(node: SampleNode) -> str:
             '- An error is `{"error": "…"}`. 503: nothing was written. 504: the change may have been written; `outcome` says if it was.'
         ),
     ]
-    actions = ", ".join(f"`{name}`" for name in read_actions())
-    text.append(f"The values of `action` are {actions}. The part before the dot selects all of its kind.")
+    text.append(f"The values of `action` are {codes_of(read_actions())}. The part before the dot selects all of its kind.")
     text += ["## Pages", PAGES]
-    calls = Calls(node)
-    tags = []
-    routes = [(next(iter(operations.values()))["tags"][0], path, operations) for path, operations in document["paths"].items()]
-    for tag, path, operations in sorted(routes, key=lambda it: (list(SECTIONS).index(it[0]), it[1])):
-        if tag not in tags:
-            tags.append(tag)
-            text.append(SECTIONS[tag])
-        for method, operation in sorted(operations.items()):
-            text.append(f"### {method.upper()} {path}")
-            text.append(operation["summary"])
-            if needs := operation.get("description"):
-                text.append(needs)
-            own = [it for it in operation["parameters"] if it["name"] != "consistent"] + body_fields(operation)
-            if own:
-                rows = [f"| `{it['name']}` | {it['in']} | {meaning(it)} |" for it in own]
-                text.append("\n".join(["| parameter | in | meaning |", "| --- | --- | --- |", *rows]))
-            if shown := calls.example(method.upper(), path, operation):
-                text.append(shown)
-    return page([*text, delta_kinds(document["components"]["schemas"])])
-
-
-class Calls:
-    """An example of a call for each route, with what came of it."""
-
-    def __init__(self, node: SampleNode):
-        self.node = node
-        register = {
-            "brokerId": 1,
-            "brokerHost": "127.0.0.1",
-            "brokerPort": str(node.kafka_port),
-            "securityProtocol": "PLAINTEXT",
-            "rackId": "",
-        }
-        self.register = record("RegisterBrokerRecord", register)
-        self.broker = json.loads(node.request("POST", "/register_broker", self.register)[1])["internalUUID"]
-        node.request("POST", "/register_broker", record("RegisterBrokerRecord", register | {"brokerId": 2}))
-        topic = json.loads(node.request("POST", "/create_topic", record("TopicRecord", {"name": "orders"}))[1])
-        self.topic = topic["topicUUID"]
-        self.partition = {"partitionId": 0, "topicUUID": self.topic, "replicas": [1], "ISR": [1], "leader": 1}
-        node.request("POST", "/create_partition", record("PartitionRecord", self.partition))
-        node.request("POST", "/v1/snapshots")
-
-    def example(self, method: str, path: str, operation: Json) -> str:
-        if path in ("/v1/watch", "/openapi.json", "/metrics", "/v1/snapshots/{id}"):
-            return ""
-        # These need an operation in progress.
-        if (method, path) == ("POST", "/v1/moves") or (method == "DELETE" and path.startswith("/v1/")):
-            return ""
-        # policy.md has these examples.
-        if method == "PUT":
-            return ""
-        return self.call(method, path, *self.arguments(method, path, operation))
-
-    def call(self, method: str, path: str, body: Json, query: str) -> str:
-        url = path.replace("{name}", "orders").replace("/brokers/{id}/", "/brokers/2/") + query
-        url = url.replace("/controllers/{id}/", "/controllers/3000/")
-        status, answer = self.node.request(method, url, body)
-        answer = answer.replace(str(self.node.kafka_port), "9093")
-        option = "" if method == "GET" else f"-X {method} "
-        data = "" if body is None else f" -d '{json.dumps(body)}'".replace(str(self.node.kafka_port), "9093")
-        try:
-            found = json.loads(answer)
-            if path.endswith("_mgmt"):
-                # Its keys end with ids, which differ each time.
-                found = dict(
-                    sorted(found.items(), key=lambda it: (it[1]["name"], str(it[1]["fields"].get("brokerId"))))
-                )
-            lines = json.dumps(found, indent=2).splitlines()
-        except ValueError:
-            lines = answer.splitlines()
-        if len(lines) > LINES_MAX:
-            lines = [*lines[:LINES_MAX], "…"]
-        if not 200 <= status < 300:
-            raise SystemExit(f"the example {method} {url} fails with {status}: {answer}")
-        command = f"$ curl -s {option}'http://127.0.0.1:5012{url}'{data}"
-        example = "\n".join(f"    {it}" for it in [command, *lines])
-        if path == "/create_topic":
-            # No example leaves a topic without partitions.
-            fields = self.partition | {"topicUUID": json.loads(answer)["topicUUID"]}
-            example += "\n" + self.call(method, "/create_partition", record("PartitionRecord", fields), "")
-        return example
-
-    def arguments(self, method: str, path: str, operation: Json) -> tuple[Json, str]:
-        """The body and the query of a call that succeeds."""
-        change = {"brokerId": self.broker, "brokerHost": "127.0.0.1", "brokerPort": "9093", "brokerStatus": "FENCED"}
-        bodies = {
-            "/register_broker": self.register | {"fields": self.register["fields"] | {"brokerId": 3}},
-            "/register": self.register | {"fields": self.register["fields"] | {"brokerId": 4}},
-            "/get_broker_by_id": {"internalUUID": self.broker},
-            "/create_topic": record("TopicRecord", {"name": "payments"}),
-            "/get_topic_by_name": {"topic_name": "orders"},
-            "/create_partition": record("PartitionRecord", self.partition | {"partitionId": 1}),
-            "/add_replica": record("PartitionRecord", {"partitionId": 0, "topicUUID": self.topic, "addingReplicas": 2}),
-            "/alter_partition": record(
-                "PartitionRecord", {"partitionId": 0, "topicUUID": self.topic, "partitionEpoch": 1, "ISR": [1, 2]}
-            ),
-            "/remove_replica": record(
-                "PartitionRecord", {"partitionId": 0, "topicUUID": self.topic, "removingReplicas": [2]}
-            ),
-            "/record_producer": record("ProducerIdsRecord", {"brokerId": self.broker}),
-            "/register_producer": record("ProducerIdsRecord", {"brokerId": self.broker}),
-            "/register_broker_change": record("RegistrationChangeBrokerRecord", change),
-            "/broker_mgmt": {"offset": 0},
-            "/client_mgmt": {"offset": 0},
-            "/v1/plan": {"api": "DeleteTopics", "request": {"topics": [{"name": "orders"}]}},
-        }
-        queries = {
-            "/unregister_broker": f"?brokerId={self.broker}",
-            "/v1/audit": "?action=topic.create&limit=1",
-            "/v1/brokers/{id}/decommission": "?dry_run=true",
-            "/v1/brokers/{id}/demote": "?dry_run=true" if method == "POST" else "",
-            "/v1/rebalance": "?dry_run=true",
-            "/v1/replication-factor": "?factor=2&topics=orders&dry_run=true",
-            "/v1/deltas": "?after=0",
-            "/v1/diff": "?from=0",
-            "/v1/timeline": "?from=0&slots=1",
-        }
-        body = bodies.get(path) if method != "GET" else None
-        example = operation.get("requestBody", {}).get("content", {}).get("application/json", {}).get("example")
-        return (body if body is not None else example), queries.get(path, "")
-
-
-def record(name: str, fields: Json) -> Json:
-    return {"type": "metadata", "name": name, "fields": fields}
-
-
-def comparables(text: str) -> list[str]:
-    return [comparable(it) for it in text.splitlines()]
+    require_all((it["tags"][0] for path in document["paths"].values() for it in path.values()), SECTIONS, "SECTIONS lacks tags")
+    for tag, introduction in SECTIONS.items():
+        text += [introduction, routes_table(document, tag)]
+    return page([*text, "### Errors of the original API", "\n".join(ORIGINAL_ERRORS), *delta_kinds(document["components"]["schemas"])])
 
 
 def page(parts: list[str]) -> str:
@@ -532,12 +430,12 @@ def main() -> None:
     for name, text in pages.items():
         file = REFERENCE / f"{name}.md"
         old = file.read_text() if file.exists() else ""
-        if comparables(old) != comparables(text):
+        if old != text:
             if arguments.write:
                 file.write_text(text)
             else:
                 (arguments.folder / file.name).write_text(text)
-                lines = difflib.unified_diff(comparables(old), comparables(text), file.name, "now", lineterm="", n=0)
+                lines = difflib.unified_diff(old.splitlines(), text.splitlines(), file.name, "now", lineterm="", n=0)
                 failures.append(
                     "\n".join([*list(lines)[:DIFFERENCES_MAX], "to correct it: scripts/suites/manual --write-reference"])
                 )
