@@ -80,9 +80,9 @@ def is_printed(shown: list[str], server: Process) -> bool:
 class Examples:
     """Blocks that run on the same hosts."""
 
-    def __init__(self, folder: Path, steps: list[blocks.Block], verbose: bool):
+    def __init__(self, folder: Path, steps: list[blocks.Block], options: argparse.Namespace):
         self.blocks = steps
-        self.verbose = verbose
+        self.options = options
         self.failures: list[str] = []
         # For each page: the first line of an output, how many lines it has, and what is right.
         self.corrections: dict[Path, dict[int, tuple[int, list[str]]]] = {}
@@ -90,7 +90,7 @@ class Examples:
         # For each topic, how many records were acknowledged.
         self.written: dict[str, int] = {}
         names = sorted({host for block in self.blocks for host in block.hosts})
-        self.network = Network(folder, names, install_programs(folder, ARGUMENTS.yakt))
+        self.network = Network(folder, names, install_programs(folder, options.yakt))
 
     def run(self, passes: int) -> None:
         """Runs all blocks so many times. A page that is repeated must have removed its cluster at its end."""
@@ -104,7 +104,7 @@ class Examples:
                 except (SystemExit, TimeoutError, subprocess.SubprocessError) as error:
                     self.failures.append(f"{block.place}: {error}")
                     break
-                if self.verbose:
+                if self.options.verbose:
                     print(f"{time.monotonic() - begun:6.1f} s  {block.place} {block.kind}", flush=True)
         finally:
             self.network.close()
@@ -112,7 +112,7 @@ class Examples:
     def do(self, block: blocks.Block) -> None:
         hosts = [self.network.hosts[name] for name in block.hosts]
         needs_java = block.kind in blocks.RECORDS or any(NEEDS_JAVA.search(it) for it in [*block.text, block.argument])
-        if ARGUMENTS.without_java and needs_java:
+        if self.options.without_java and needs_java:
             return
         if block.kind in ("file", "append"):
             text = "\n".join(block.text)
@@ -202,7 +202,7 @@ class Examples:
         found = re.search(r"status ([\d,]+)", block.argument)
         wanted = found.group(1).split(",") if found else ["0"]
         printed = done.stdout.splitlines()
-        is_right = matches(command.output, printed) if command.output else not (ARGUMENTS.rewrite and printed)
+        is_right = matches(command.output, printed) if command.output else not (self.options.rewrite and printed)
         if str(done.returncode) in wanted and is_right:
             self.passed += 1
         else:
@@ -243,7 +243,7 @@ def main() -> None:
     for names in runs:
         begun = time.monotonic()
         folder = ARGUMENTS.folder.resolve() / names[-1].removesuffix(".md")
-        examples = Examples(folder, pages.steps(names), ARGUMENTS.verbose)
+        examples = Examples(folder, pages.steps(names), ARGUMENTS)
         # New users repeat their first steps, so nothing that these leave may get in the way.
         examples.run(passes=2 if names == ["README.md"] else 1)
         print(f"{', '.join(names)}: {time.monotonic() - begun:.0f} s", flush=True)
