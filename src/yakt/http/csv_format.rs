@@ -21,6 +21,7 @@ use serde_json::Value;
 use super::held_responses::HeldBytes;
 use super::history::state_at::PinnedState;
 use super::history::work_queue::{ListQueue, WorkQueue};
+use super::query_parameters::parameters_of;
 use super::response::HttpError;
 use yakt_core::base::refusal;
 use yakt_core::base::time_and_random::utc;
@@ -290,16 +291,14 @@ fn body_of_pages(pages: impl Stream<Item = anyhow::Result<Vec<u8>>> + Send + 'st
 }
 
 fn query_value<'a>(uri: &'a Uri, name: &str) -> Option<Cow<'a, str>> {
-    let mut parameters = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
-    parameters.find(|(candidate, _)| candidate == name).map(|(_, value)| value)
+    parameters_of(uri).find(|(candidate, _)| candidate == name).map(|(_, value)| value)
 }
 
 /// The same query, but from this cursor on.
 fn uri_of_page(uri: &Uri, next: &str) -> anyhow::Result<Uri> {
-    let parameters = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
     let mut query = form_urlencoded::Serializer::new(String::new());
     query
-        .extend_pairs(parameters.filter(|(name, _)| name != "from" && name != "skip"))
+        .extend_pairs(parameters_of(uri).filter(|(name, _)| name != "from" && name != "skip"))
         .append_pair("from", next);
     Ok(format!("{}?{}", uri.path(), query.finish()).parse()?)
 }

@@ -3,9 +3,17 @@
 //! Values stay text until the handler parses them, because its errors name the accepted values and serde's do not.
 //! `utoipa::IntoParams` derives a schema from the type of a field, so each field would need an attribute that replaces it.
 
+use std::borrow::Cow;
+
+use axum::http::Uri;
 use serde_json::{Value, json};
 
 use super::auth::reader_rights::ReaderRights;
+
+/// The decoded names and values in the query of this URI.
+pub(super) fn parameters_of(uri: &Uri) -> impl Iterator<Item = (Cow<'_, str>, Cow<'_, str>)> {
+    form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes())
+}
 
 /// A parameter of a query, or a field of a body.
 #[derive(Clone, Copy)]

@@ -1,18 +1,17 @@
 //! Refuses unknown parameters and values in `/v1`, because a caller would misread a response that ignores them. The original
 //! routes only warn of them, unless the caller asks for a dry run.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::Method;
+use axum::http::{Method, Uri};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::deferred_response;
 use super::held_responses::HasNoEffect;
 use super::history::change_filter::ChangeFilter;
-use super::query_parameters::{Parameter, ParameterKind};
+use super::query_parameters::{Parameter, ParameterKind, parameters_of};
 use super::query_warnings::QueryWarnings;
 use super::read_confirmation::{CONSISTENT, ConfirmedRead, UNCONFIRMED_WARNING, parse_consistent};
 use super::response::HttpError;
@@ -46,22 +45,21 @@ impl QueryCheck {
         mut request: Request,
         next_handler: Next,
     ) -> Response {
-        let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
-        let warnings = QueryWarnings::default();
-        if let Err(error) = check.check(path, query, &warnings) {
+        let (uri, warnings) = (request.uri(), QueryWarnings::default());
+        if let Err(error) = check.check(uri, &warnings) {
             return error.into_response();
         }
         let is_confirmed = request.extensions().get::<ConfirmedRead>().is_some();
         if check.shows_cluster_state
             && !is_confirmed
-            && parse_parameters(query).any(|(name, _)| name == CONSISTENT)
+            && parameters_of(uri).any(|(name, _)| name == CONSISTENT)
         {
             warnings.add(UNCONFIRMED_WARNING.to_owned());
         }
         let is_dry_run =
-            parse_parameters(query).any(|(name, value)| name == DRY_RUN && value == "true");
+            || parameters_of(uri).any(|(name, value)| name == DRY_RUN && value == "true");
         let has_no_effect =
-            request.method() != Method::GET && (!check.is_write_route || is_dry_run);
+            request.method() != Method::GET && (!check.is_write_route || is_dry_run());
         request.extensions_mut().insert(warnings.clone());
         deferred_response::map(next_handler.run(request).await, move |mut response| {
             if has_no_effect {
@@ -71,8 +69,9 @@ impl QueryCheck {
         })
     }
 
-    fn check(&self, path: &str, query: &str, warnings: &QueryWarnings) -> Result<(), HttpError> {
-        for (name, value) in parse_parameters(query) {
+    fn check(&self, uri: &Uri, warnings: &QueryWarnings) -> Result<(), HttpError> {
+        let path = uri.path();
+        for (name, value) in parameters_of(uri) {
             let mistake =
                 match (self.parameters.iter().find(|parameter| parameter.name == name), &*name) {
                     (Some(_), "throttle") => {
@@ -168,10 +167,6 @@ fn is_dry_run(name: &str) -> bool {
     DRY_RUNS.contains(&normalized_name.as_str())
 }
 
-fn parse_parameters(query: &str) -> impl Iterator<Item = (Cow<'_, str>, Cow<'_, str>)> {
-    form_urlencoded::parse(query.as_bytes())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -190,7 +185,8 @@ mod tests {
                 shows_cluster_state: false,
                 parameters: parameters.collect(),
             };
-            check.check("/x", query, &QueryWarnings::default()).map_err(|error| error.to_string())
+            let uri = format!("/x?{query}").parse().unwrap();
+            check.check(&uri, &QueryWarnings::default()).map_err(|error| error.to_string())
         };
         for query in
             ["dry_run=true", "a=b&dry%5Frun", "dryRun=All", "dry-run=1", "validateOnly=true"]

@@ -444,7 +444,7 @@ mod tests {
         let heartbeat = std::str::from_utf8(&heartbeat).expect("text");
         let offset = heartbeat
             .strip_prefix("id: ")
-            .expect("a mark that wakes nobody")
+            .expect("a heartbeat begins with its id")
             .split('-')
             .next()
             .unwrap();
