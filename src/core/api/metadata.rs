@@ -25,7 +25,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use crate::api::auto_topic_creation::topics_per_request_max;
 use crate::api::{AnyResponse, EncodedResponse, ReadRequest, authorized_operations};
-use crate::base::ids::{ApiKey, COMMAND_CLIENT_ID, METADATA_TOPIC, NO_BROKER, Uuid};
+use crate::base::ids::{ApiKey, METADATA_TOPIC, NO_BROKER, Uuid};
 use crate::image::{PartitionView, TopicView};
 use crate::rules::ReadContext;
 use crate::rules::access::authorize::{AclOperation, AclResource, RequestAuthorizer};
@@ -162,8 +162,7 @@ fn response_without_topics(
     reachable_brokers: &ReachableBrokers,
 ) -> MetadataResponse {
     // YAKt's own commands look for the active controller.
-    let is_command = view.caller.client_id.as_deref() == Some(COMMAND_CLIENT_ID);
-    let controller = if is_command {
+    let controller = if view.caller.is_command() {
         client_endpoints::controller_node(view)
     } else {
         client_endpoints::controller_for_clients(view, reachable_brokers)

@@ -80,7 +80,7 @@ problem_kinds! {
         "Two metadata logs of one cluster", "";
     DifferentState, "different_state", Critical, "controller", VotersHaveNoFault, ControllerFault,
         "{n} running with other metadata than the other voters",
-        "Do not read metadata from it meanwhile.";
+        "If the others are a majority, it refuses reads meanwhile.";
     OldControllersActive, "old_controllers_active", Critical, "controller", VotersHaveNoFault, ControllerFault,
         "Controllers that this quorum has replaced are active again", "";
     DivergedBrokers, "diverged_brokers", Critical, "broker", BrokersWork, BrokerFault,

@@ -259,6 +259,16 @@ impl HttpContext {
         to_http_result(self.submit_write(YaktRequest::Nothing, Caller::internal()).await.map(drop))
     }
 
+    /// Fails if this node knows that its image is wrong. No confirmation of its offset shows that.
+    pub(super) fn check_image(&self) -> Result<(), HttpError> {
+        if self.published.borrow().has_wrong_image {
+            let text =
+                "The metadata of this node differs from that of a majority of the controllers.";
+            return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Whether this node has all that its leader had decided when it was called.
     pub(crate) async fn has_caught_up(&self) -> bool {
         let state = self.current_state();

@@ -70,6 +70,7 @@ async fn check_readiness(context: &HttpContext) -> Result<(), HttpError> {
     {
         return Err(unready(format!("{divergence}.")));
     }
+    context.check_image()?;
     let sync_running_ms = lock(observed).sync_running_ms;
     if sync_running_ms > SYNC_RUNNING_MS_MAX {
         let seconds = sync_running_ms / 1_000;

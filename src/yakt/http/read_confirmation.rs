@@ -12,6 +12,7 @@ use futures::future::Shared;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::HttpContext;
+use super::query_parameters::parameters_of;
 use super::response::HttpError;
 use crate::controller::BoxedFuture;
 use crate::system::environment::spawn;
@@ -73,9 +74,7 @@ impl ReadConfirmations {
         rule: ReadRule,
         request: &mut Request<B>,
     ) -> Result<(), HttpError> {
-        let parameters =
-            form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
-        let requested = parameters
+        let requested = parameters_of(request.uri())
             .filter(|(name, _)| name == CONSISTENT)
             .map(|(_, value)| parse_consistent(&value) != Some(false))
             .max();
@@ -134,14 +133,14 @@ fn copy_head<B>(request: &mut Request<B>) {
 }
 
 fn needs_confirmation<B>(context: &HttpContext, rule: ReadRule, request: &Request<B>) -> bool {
-    let mut parameters =
-        form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
-    let is_history = rule == ReadRule::History || parameters.any(|(name, _)| name == "at");
+    let is_history =
+        || rule == ReadRule::History || parameters_of(request.uri()).any(|(name, _)| name == "at");
     rule != ReadRule::Unconfirmed
-        && !(is_history && context.current_state().quorum.observes_apache())
+        && !(context.current_state().quorum.observes_apache() && is_history())
 }
 
 async fn catch_up(context: &HttpContext) -> Result<(), String> {
+    context.check_image().map_err(HttpError::into_message)?;
     let started_at = Instant::now();
     loop {
         let Err(error) = context.catch_up_with_leader().await else { return Ok(()) };

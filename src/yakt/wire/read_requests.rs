@@ -116,9 +116,7 @@ impl ReadHandler {
         memory: &Arc<ResponseMemory>,
     ) -> RequestStage {
         let context = &self.shared.context;
-        if kafka_request.api != ApiKey::ApiVersions
-            && is_removed_from_quorum(&context.published.borrow())
-        {
+        if !may_answer(&context.published.borrow(), &kafka_request) {
             return RequestStage::Done(RequestOutcome::Close(CloseReason::NotNow));
         }
         if let Some(outcome) =
@@ -298,11 +296,15 @@ async fn create_response<F: Fn() -> RequestOutcome + Send + 'static>(
     }
 }
 
-/// Whether this node was removed from its quorum. Its state becomes outdated, so clients should use another
-/// node.
-fn is_removed_from_quorum(published_state: &PublishedState) -> bool {
-    let quorum = &published_state.quorum;
-    quorum.leader.is_none() && !quorum.voters.is_empty() && !quorum.votes()
+/// Whether this node's state is fit for the read. If not, the connection closes, so that the client uses another node.
+fn may_answer(state: &PublishedState, request: &KafkaRequest) -> bool {
+    let quorum = &state.quorum;
+    // The state of such a node becomes outdated.
+    let is_removed_from_quorum =
+        quorum.leader.is_none() && !quorum.voters.is_empty() && !quorum.votes();
+    // Commands must find the leader through any node, and `yakt status` must report the wrong image.
+    let hides_image = state.has_wrong_image && !request.caller.is_command();
+    request.api == ApiKey::ApiVersions || !(is_removed_from_quorum || hides_image)
 }
 
 /// Whether the cluster has a leader and a metadata.version.

@@ -75,6 +75,23 @@ async fn node_without_a_leader_shows_its_state_only_on_request() {
     assert_eq!(leader_client.get("/v1/topics/Likes").await.header("YAKt-Warning"), None);
 }
 
+#[tokio::test]
+async fn node_with_a_wrong_image_shows_it_only_on_request() {
+    let (node, client) = Node::start_with_client().await;
+    client.create_topic("Likes").await;
+    assert_eq!(client.get("/readyz").await.status, 200);
+    node.state_sender.send_modify(|state| Arc::make_mut(state).has_wrong_image = true);
+    for path in client.read_routes() {
+        let response = client.send_and_validate("GET", &path, "").await;
+        let is_refused = response.status == 503 && response.body.contains("differs from that of");
+        let path = path.as_str();
+        let depends_on_image =
+            !LEADERLESS_ROUTES.contains(&path) || ["/readyz", "/v1/snapshots/0-0"].contains(&path);
+        assert_eq!(is_refused, depends_on_image, "{path}: {response:?}");
+    }
+    assert_eq!(client.get("/v1/topics/Likes?consistent=false").await.status, 200);
+}
+
 /// A leader that decides each confirmation at once, and whose answers each wait for a permit.
 struct DistantLeader {
     context: HttpContext,

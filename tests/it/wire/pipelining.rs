@@ -136,6 +136,16 @@ async fn removed_voter_closes_metadata_connections() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_with_a_wrong_image_closes_the_connections_of_readers() {
+    let mut wrong_state = state_with_leader(3000);
+    wrong_state.has_wrong_image = true;
+    let server = Server::with_state(Settings::default(), wrong_state).await;
+    let mut client = server.connect().await;
+    assert!(client.is_responsive().await);
+    assert_eq!(client.send_and_receive(ApiKey::Metadata, 1, &[0xff; 4]).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_read_is_offloaded_and_stays_ordered() {
     let server = Server::with_state(Settings::default(), state_with_large_topic()).await;
     let mut client = server.connect().await;

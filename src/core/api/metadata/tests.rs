@@ -6,7 +6,7 @@ use crate::api::auto_topic_creation::CREATED_PARTITIONS_MAX;
 use crate::api::testing::{
     ReadFixture, broker_record, fence_record, partition_record, registration_record, topic_record,
 };
-use crate::base::ids::directory;
+use crate::base::ids::{COMMAND_CLIENT_ID, directory};
 use crate::base::time_and_random::RandomSource;
 use crate::records::{PartitionRecord, Record, TopicRecord};
 

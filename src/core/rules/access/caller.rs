@@ -6,6 +6,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use crate::base::ids::COMMAND_CLIENT_ID;
 use crate::settings::{ANONYMOUS, Settings};
 
 /// How a request has reached this node, which decides whether ACLs apply to it. It has no default, so that no
@@ -97,6 +98,11 @@ impl Caller {
             authenticated: false,
             token_authenticated: false,
         }
+    }
+
+    /// Whether the client says that it is one of YAKt's commands. That proves nothing, so it must give no right.
+    pub fn is_command(&self) -> bool {
+        self.client_id.as_deref() == Some(COMMAND_CLIENT_ID)
     }
 
     /// The node itself, for background work. It is trusted, so clients are made with [`Caller::new`].

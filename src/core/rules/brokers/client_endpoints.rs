@@ -20,7 +20,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::ids::{BrokerId, COMMAND_CLIENT_ID, Endpoint, is_loopback};
+use crate::base::ids::{BrokerId, Endpoint, is_loopback};
 use crate::image::BrokerRegistration;
 use crate::records::BrokerEndpoint;
 use crate::rules::ReadContext;
@@ -65,9 +65,7 @@ pub(crate) fn broker_node(
     let registered_address = match end_point {
         Some(endpoint) => address_of(endpoint),
         // `yakt status` counts all brokers and leaders, also those without an address, and connects to none.
-        None if view.caller.client_id.as_deref() == Some(COMMAND_CLIENT_ID) => {
-            end_points.next().map(address_of).unwrap_or_default()
-        }
+        None if view.caller.is_command() => end_points.next().map(address_of).unwrap_or_default(),
         None => return None,
     };
     let may_be_down = view.image.is_sessionless(broker.id)

@@ -344,6 +344,7 @@ pub(crate) async fn download_snapshot(
 ) -> Result<Response, HttpError> {
     client.check_may_read_secrets()?;
     check_host_name(request.headers(), request.extensions())?;
+    context.check_image()?;
     let file_name = format!("{}.checkpoint", snapshot_id.trim_end_matches(".checkpoint"));
     let snapshot = SnapshotId::parse(&file_name)
         .and_then(|id| find_snapshot(&context.current_state(), id).cloned());

@@ -1,6 +1,6 @@
 //! Compares the clock and the state of this node with those of the voters (`comparison.rs`), and reports what differs. A node whose
-//! state differs from that of a majority gives up leadership: its records might not fit the states of the others. It still votes and
-//! replicates, since its log is sound.
+//! state differs from that of a majority gives up leadership: its records might not fit the states of the others. It also refuses
+//! reads. It still votes and replicates, since its log is sound.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -101,6 +101,7 @@ pub(crate) async fn compare_states(
         let local_id = identities.local_key().node_id;
         let agreement = hashes.compare(local_id, &identities.membership().voters(), Instant::now());
         if agreement != last_agreement {
+            publisher.edit_state(|state| state.has_wrong_image = hashes.is_outvoted());
             report_agreement(&identities, &last_agreement, &agreement);
             identities.exchange_signal().notify_one();
             last_agreement = agreement;
@@ -139,9 +140,9 @@ fn report_agreement(
             let difference = describe_difference(*end_offset, majority);
             if is_new {
                 tracing::error!(
-                    "this node has a wrong state, and does not lead: {difference}. While all other voters run and one of \
-                     them leads, stop this node, rename its metadata directory, format a new one with the same cluster id and \
-                     --no-initial-controllers, and start it. Keep the old directory for a bug report"
+                    "this node has a wrong state, and neither leads nor answers reads: {difference}. While all other voters \
+                     run and one of them leads, stop this node, rename its metadata directory, format a new one with the same \
+                     cluster id and --no-initial-controllers, and start it. Keep the old directory for a bug report"
                 );
             }
             findings.set(

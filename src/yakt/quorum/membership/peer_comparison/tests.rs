@@ -81,6 +81,8 @@ fn leader_with_a_wrong_state_resigns_and_is_repaired_by_an_empty_directory() {
         let expected = format!("different_state: the metadata at offset {offset} differs");
         assert!(finding.starts_with(&expected), "{finding}");
         assert!(!identities(&node(wrong)).check().can_become_candidate());
+        let has_wrong_image = |id: &u64| node(*id).0.publisher.current_state().has_wrong_image;
+        assert_eq!((1..=3).filter(has_wrong_image).collect::<Vec<_>>(), [wrong]);
         let leader = node(others.into_iter().find(leads).unwrap());
         wait_until("the leader knows", || !identities(&leader).check().may_lead(wrong)).await;
         assert!(others.iter().all(|id| identities(&leader).check().may_lead(*id)));
@@ -99,6 +101,7 @@ fn leader_with_a_wrong_state_resigns_and_is_repaired_by_an_empty_directory() {
         let is_well =
             |node: Quorum| findings(&node).is_empty() && identities(&node).check().may_lead(wrong);
         wait_until("nothing is reported", || (1..=3).map(node).all(is_well)).await;
+        assert!(!has_wrong_image(&wrong));
     });
 }
 
