@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 
 use super::ChangeSource;
 use super::quorum_controller::QueuedRequest;
+use yakt_core::api::yakt_only::YaktRequest;
 use yakt_core::base::ids::ApiKey;
 use yakt_core::base::time_and_random::Ticks;
 
@@ -58,8 +59,6 @@ impl AppendLinger {
         mut requests: Vec<QueuedRequest>,
         now: Ticks,
     ) -> Vec<QueuedRequest> {
-        // Heartbeats pass the other requests, or a large cluster would never collect any.
-        let is_write = |queued: &QueuedRequest| queued.request.heartbeat().is_none();
         let mut has_urgent_request = false;
         for queued in requests.iter().filter(|queued| is_write(queued)) {
             has_urgent_request |= !self.note_arrival(queued, now);
@@ -88,7 +87,7 @@ impl AppendLinger {
 
     /// Notes what the admitted requests have written.
     pub(super) fn note_records(&mut self, record_count: i64, now: Ticks) {
-        // Otherwise a heartbeat has passed, which must not postpone the deadline.
+        // Otherwise a heartbeat has passed the waiting requests, which must not postpone the deadline.
         if record_count > 0 && self.waiting_requests.is_empty() {
             self.stream.note_batch(record_count, now);
         }
@@ -108,6 +107,13 @@ impl AppendLinger {
             queued.request.timeout_ms().is_some_and(|ms| i64::from(ms) <= 2 * WINDOW_MS);
         continues_stream && !changes_leaders && !could_time_out
     }
+}
+
+/// Heartbeats and the confirmations of reads pass the waiting requests, or a cluster with many brokers or one mirror would never
+/// collect any. A read need not see those requests, because none of them has a response yet.
+fn is_write(queued: &QueuedRequest) -> bool {
+    let is_read = queued.request.as_any().downcast_ref().is_some_and(YaktRequest::is_read);
+    queued.request.heartbeat().is_none() && !is_read
 }
 
 /// Decides from the recent batches whether requests are collected.

@@ -139,6 +139,19 @@ fn stream_that_writes_nothing_never_waits() {
 }
 
 #[test]
+fn confirmed_read_neither_waits_nor_ends_the_wait() {
+    let mut trial = Trial::new(LINGER_MS, 0);
+    trial.run(5, 500, None);
+    assert_eq!(trial.send(ApiKey::CreateAcls), 0, "the stream is collected");
+    for request in [YaktRequest::Nothing, YaktRequest::Ready] {
+        let (request, source) = (Box::new(request), ChangeSource::Http);
+        let read = QueuedRequest { request, source, ..trial.request(ApiKey::CreateAcls, 0) };
+        let decided = trial.linger.admit(vec![read], trial.now);
+        assert_eq!(Vec::from_iter(decided.iter().map(|it| it.source)), [ChangeSource::Http]);
+    }
+}
+
+#[test]
 fn heartbeats_do_not_hide_that_a_client_is_slowed() {
     let mut trial = Trial::new(LINGER_MS, 0);
     // Each millisecond has a heartbeat, and every twentieth a write. The script sends 5 ms after each response.
