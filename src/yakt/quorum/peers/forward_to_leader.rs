@@ -34,6 +34,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// Longest wait for the next response of a node that still leads. It can have many writes in its queue.
 const BUSY_LEADER_WAIT_MAX: Duration = Duration::from_secs(60);
+/// A leader reads all requests of a connection until it has 64 unanswered ones. From this many on, it may soon read no more.
+const LONG_QUEUE_MIN: usize = 48;
 /// While responses are late, the forwarder checks this often whether their node still leads.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -165,6 +167,30 @@ struct ForwardConnection {
     in_flight: VecDeque<SentRequest>,
     /// When the next response is late.
     late_at: Instant,
+    /// Whether the kernel has the limit of [`Self::limit_unacknowledged_time`] for a short queue.
+    has_short_limit: bool,
+}
+
+impl ForwardConnection {
+    /// The host of a busy leader still acknowledges the bytes of a request. If it does not, the connection is broken, as after a
+    /// firewall has forgotten it. Only behind a long queue can the cause be that the leader's receive buffer is full.
+    fn limit_unacknowledged_time(&mut self, time_limit: Duration) -> Result<()> {
+        let is_queue_short = self.in_flight.len() < LONG_QUEUE_MIN;
+        if std::mem::replace(&mut self.has_short_limit, is_queue_short) == is_queue_short {
+            return Ok(());
+        }
+        let time = if is_queue_short { time_limit } else { BUSY_LEADER_WAIT_MAX };
+        self.connection.set_unacknowledged_time_max(time)
+    }
+
+    /// Returns the correlation id of the request.
+    fn begin_request(&mut self, key: i16, body: &[u8], time_limit: Duration) -> Result<i32> {
+        if self.in_flight.is_empty() {
+            self.late_at = Instant::now() + time_limit;
+        }
+        self.limit_unacknowledged_time(time_limit)?;
+        self.connection.begin_request(key, request_version(key), |out| out.extend_from_slice(body))
+    }
 }
 
 struct SentRequest {
@@ -196,7 +222,7 @@ impl ForwarderTask {
     }
 
     async fn next_step(&mut self) -> ForwarderStep {
-        let Some(ForwardConnection { leader, connection, in_flight, late_at }) =
+        let Some(ForwardConnection { leader, connection, in_flight, late_at, .. }) =
             &mut self.leader_connection
         else {
             return ForwarderStep::Send(self.requests.recv().await);
@@ -243,20 +269,13 @@ impl ForwarderTask {
         }
         let time_limit = (self.time_limit)();
         let error = match self.leader_connection().await {
-            Ok(ForwardConnection { connection, in_flight, late_at, .. }) => {
-                if in_flight.is_empty() {
-                    *late_at = Instant::now() + time_limit;
+            Ok(link) => match link.begin_request(key, &body, time_limit) {
+                Ok(correlation_id) => {
+                    let request = SentRequest { correlation_id, response_sender: reply };
+                    return link.in_flight.push_back(request);
                 }
-                match connection
-                    .begin_request(key, request_version(key), |out| out.extend_from_slice(&body))
-                {
-                    Ok(correlation_id) => {
-                        return in_flight
-                            .push_back(SentRequest { correlation_id, response_sender: reply });
-                    }
-                    Err(error) => error,
-                }
-            }
+                Err(error) => error,
+            },
             Err(error) => {
                 let refusal = not_sent_refusal(&error);
                 self.refuse_queued_requests(&refusal);
@@ -292,6 +311,7 @@ impl ForwarderTask {
                         connection,
                         in_flight,
                         late_at: Instant::now(),
+                        has_short_limit: false,
                     });
                 }
                 Err(error) => {

@@ -63,3 +63,16 @@ fn forgotten_connections_are_replaced_without_an_election() {
         cluster.assert_leads(leader, epoch);
     });
 }
+
+#[test]
+fn follower_replaces_a_forgotten_connection_to_its_leader() {
+    simulate(Setup::voters(3), async |cluster| {
+        let (leader, epoch) = cluster.form_quorum().await;
+        let follower = cluster.hosts().into_iter().find(|host| *host != leader).unwrap();
+        cluster.write(follower, 1).await;
+        cluster.begin(ForgottenConnections.at(Scope::All));
+        assert_ne!(within_ms(2_500, cluster.try_write(follower, 0)).await, Some(0));
+        within_ms(100, cluster.write(follower, 1)).await;
+        cluster.assert_leads(leader, epoch);
+    });
+}
