@@ -7,10 +7,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::runtime::{self, Runtime};
+use tokio::runtime;
 use tokio::sync::Semaphore;
 
 use crate::system::environment::spawn_blocking_on;
+use crate::system::worker_threads::WorkerThreads;
 use yakt_core::base::refusal::{self, Refusal};
 
 /// A read that looks at more topics, partitions or other objects than this is large. This many take a few
@@ -29,11 +30,9 @@ const NICENESS: i32 = 5;
 #[derive(Clone)]
 pub(crate) struct LargeReadQueue {
     permits: Arc<Semaphore>,
-    thread: Arc<ReadThread>,
+    /// Only the blocking thread of its runtime is used.
+    thread: Arc<WorkerThreads>,
 }
-
-/// A runtime of which only the blocking thread is used.
-struct ReadThread(Option<Runtime>);
 
 impl LargeReadQueue {
     /// An empty queue. Linux shows the first 15 bytes of the name.
@@ -45,7 +44,7 @@ impl LargeReadQueue {
             .build()
             .expect("a runtime without drivers needs nothing from the operating system");
         let permits = Arc::new(Semaphore::new(RUNNING_READS_MAX));
-        Self { permits, thread: Arc::new(ReadThread(Some(runtime))) }
+        Self { permits, thread: Arc::new(runtime.into()) }
     }
 
     /// The permits that running reads hold. No read begins while a caller holds them.
@@ -59,7 +58,7 @@ impl LargeReadQueue {
         read_fn: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Refusal> {
         let permit = self.permits().acquire_owned().await;
-        let task = spawn_blocking_on(self.thread.runtime(), move || {
+        let task = spawn_blocking_on(self.thread.handle(), move || {
             // Held until the read ends, even if the caller no longer waits.
             let _permit = permit;
             read_fn()
@@ -82,25 +81,10 @@ impl LargeReadQueue {
     }
 }
 
-impl ReadThread {
-    fn runtime(&self) -> &Runtime {
-        self.0.as_ref().expect("it is taken only when this is dropped")
-    }
-}
-
-impl Drop for ReadThread {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.0.take() {
-            // This is dropped in a task, which must not block.
-            runtime.shutdown_background();
-        }
-    }
-}
-
 /// Bytes that `thread` frees.
 struct LargeResponseBytes {
     bytes: Bytes,
-    thread: Arc<ReadThread>,
+    thread: Arc<WorkerThreads>,
 }
 
 impl AsRef<[u8]> for LargeResponseBytes {
@@ -112,7 +96,7 @@ impl AsRef<[u8]> for LargeResponseBytes {
 impl Drop for LargeResponseBytes {
     fn drop(&mut self) {
         let bytes = std::mem::take(&mut self.bytes);
-        self.thread.runtime().spawn_blocking(move || drop(bytes));
+        self.thread.handle().spawn_blocking(move || drop(bytes));
     }
 }
 

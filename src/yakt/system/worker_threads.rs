@@ -13,11 +13,17 @@ impl WorkerThreads {
     pub(crate) fn start(name: &str, count: usize) -> anyhow::Result<Self> {
         let runtime = start_runtime(name, count)
             .with_context(|| format!("cannot start the thread {name}"))?;
-        Ok(Self(Some(runtime)))
+        Ok(runtime.into())
     }
 
     pub(crate) fn handle(&self) -> &Handle {
         self.0.as_ref().expect("it is taken only when this is dropped").handle()
+    }
+}
+
+impl From<Runtime> for WorkerThreads {
+    fn from(runtime: Runtime) -> Self {
+        Self(Some(runtime))
     }
 }
 

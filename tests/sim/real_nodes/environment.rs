@@ -76,7 +76,7 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
 }
 
 pub(crate) fn spawn_blocking_on<T: Send + 'static>(
-    runtime: &Runtime,
+    runtime: &Handle,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
     match Process::current() {

@@ -57,7 +57,7 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
 
 /// Runs `work` on a blocking thread of this runtime.
 pub(crate) fn spawn_blocking_on<T: Send + 'static>(
-    runtime: &Runtime,
+    runtime: &Handle,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
     runtime.spawn_blocking(work)
