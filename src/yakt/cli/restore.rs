@@ -29,7 +29,6 @@ use yakt_core::base::text::escaping::quote_shell_argument;
 use yakt_core::base::time_and_random::{Clock, utc};
 use yakt_core::image::Image;
 use yakt_core::rules::policy::record_loss::NodeFiles;
-use yakt_core::settings::Settings;
 
 /// The log can have times that are this far ahead of this machine's clock.
 const CLOCK_SKEW_MAX_MS: Millis = 60_000;
@@ -128,16 +127,19 @@ impl RestoreArgs {
         text
     }
 
-    /// The settings with which this command asks brokers for their files: the login at brokers of the controller whose file
-    /// it has, or else its own.
-    fn settings_for_brokers(&self) -> Settings {
+    /// Asks the nodes for their files. At brokers it uses the login of the controller whose file it has, or else its own.
+    fn read_files(
+        &self,
+        controllers: &BootstrapControllers,
+        image: &Image,
+    ) -> anyhow::Result<NodeFiles> {
         let mut settings =
             load_settings(self.cluster_options.file().as_deref(), &[]).unwrap_or_default();
         if settings.yakt_moves_client_config.is_none() {
             settings.yakt_moves_client_config =
                 self.cluster_options.command_config().map(Path::to_owned);
         }
-        settings
+        block_on(read_node_files(controllers, settings, image))
     }
 }
 
@@ -227,14 +229,22 @@ fn plan_from_deletions(
     let has_all = |_: &Image, deleted_topics: &DeletedTopics| {
         names.iter().all(|name| !deleted_topics.find(name).is_empty())
     };
-    let (ClusterState { cluster_id, image: current_image, .. }, history) =
+    let (ClusterState { cluster_id, image: current_image, .. }, mut history) =
         block_on(DeletedTopics::read(controllers, names.clone(), has_all))??;
-    let plan = RestorePlan::of_deleted_topics(
-        &current_image,
-        &history,
-        &selection,
-        SystemClock::new().now(),
-    )?;
+    let make_plan = |history: &DeletedTopics| {
+        RestorePlan::of_deleted_topics(
+            &current_image,
+            history,
+            &selection,
+            SystemClock::new().now(),
+        )
+    };
+    let mut plan = make_plan(&history)?;
+    // The brokers are asked only when Kafka's default delay is over, because until then each second counts.
+    if !plan.brokers_with_unknown_delay.is_empty() {
+        history.note_files(&args.read_files(controllers, &current_image)?);
+        plan = make_plan(&history)?;
+    }
     let lines = format_plan(&plan, &current_image, &selection);
     let command = args.command_text("") + " --yes";
     Ok(DescribedPlan { plan, cluster_id, current_image, lines, command, is_confirmed: false })
@@ -321,21 +331,30 @@ struct EarlierSource {
 fn plan_from_comparison(
     args: &RestoreArgs,
     controllers: &BootstrapControllers,
-    comparison: Comparison,
+    mut comparison: Comparison,
     source: &EarlierSource,
 ) -> anyhow::Result<DescribedPlan> {
-    let Comparison { earlier, current, .. } = &comparison;
+    let earlier = &comparison.earlier;
     if let Some(name) = args.topic.iter().find(|name| earlier.topic_by_name(name).is_none()) {
         bail!("{} has no topic {name}", source.name);
     }
     let selection = args.selection();
-    let mut plan = RestorePlan::of_comparison(&comparison, &selection, SystemClock::new().now());
+    let now = SystemClock::new().now();
+    let mut plan = RestorePlan::of_comparison(&comparison, &selection, now);
+    let mut files = None;
+    if !plan.brokers_with_unknown_delay.is_empty() {
+        let files = files.insert(args.read_files(controllers, &comparison.current)?);
+        comparison.deleted_topics.note_files(files);
+        plan = RestorePlan::of_comparison(&comparison, &selection, now);
+    }
+    let current = &comparison.current;
     block_on(plan.mark_refused_configs(controllers))??;
     // The steps that were done before an interruption may have depended on the files.
-    let files = if args.confirm.is_some() || plan.depends_on_files() {
-        block_on(read_node_files(controllers, args.settings_for_brokers(), current))?
-    } else {
-        NodeFiles::default()
+    let needs_files = args.confirm.is_some() || plan.depends_on_files();
+    let files = match files {
+        Some(files) => files,
+        None if needs_files => args.read_files(controllers, current)?,
+        None => NodeFiles::default(),
     };
     plan.judge_configs(current, files);
     let is_confirmed = args

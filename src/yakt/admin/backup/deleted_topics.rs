@@ -8,9 +8,15 @@ use anyhow::{Context, Result};
 use super::fetch_cluster_state::{ChangeObserver, ClusterState, ReadFrom};
 use super::stop_effects::StopEffects;
 use crate::client::kafka_client::BootstrapControllers;
-use yakt_core::base::ids::{BrokerId, ConfigResource, PartitionIndex, Stamp, TopicId, base64};
+use yakt_core::base::ids::{
+    BrokerId, ConfigResource, Millis, PartitionIndex, Stamp, TopicId, base64,
+};
 use yakt_core::image::{ChangedObject, DeletedObject, Image, ObjectKinds, Partition, TopicView};
 use yakt_core::moves::ConfigsWithoutMoves;
+use yakt_core::rules::policy::record_loss::NodeFiles;
+
+/// The key of topics that inherits a broker's `log.segment.delete.delay.ms`.
+const TOPIC_DELETE_DELAY: &str = "file.delete.delay.ms";
 
 /// A topic before its deletion.
 #[derive(Clone, Debug)]
@@ -66,6 +72,8 @@ pub(crate) struct DeletedTopics {
     unfenced_brokers: Option<Arc<BTreeSet<BrokerId>>>,
     /// For the last state that was read.
     pub(super) stop_effects: StopEffects,
+    /// How long each broker that has reported its file keeps the replicas, unless that is set dynamically.
+    pub(super) reported_delays: BTreeMap<BrokerId, Millis>,
 }
 
 /// Whether these values of `--topic` name the topic or its id.
@@ -103,6 +111,16 @@ impl DeletedTopics {
         let state = state.context("cannot read the cluster metadata")?;
         deleted_topics.note_last_state(&state.image);
         Ok((state, deleted_topics))
+    }
+
+    /// Notes the delays of deletions in the files of the brokers.
+    pub(crate) fn note_files(&mut self, files: &NodeFiles) {
+        self.reported_delays.extend(files.values.iter().filter_map(|(id, values)| {
+            Some((
+                *id,
+                values.as_ref().ok()?.get(TOPIC_DELETE_DELAY)?.trim().parse::<Millis>().ok()?,
+            ))
+        }));
     }
 
     /// Notes what depends on the state after the last batch.

@@ -48,6 +48,7 @@ pub(crate) struct RemainingReplicas<'a> {
     history: &'a DeletedTopics,
     image: &'a Image,
     now: Millis,
+    /// What a broker's file is taken to set if the broker has not reported it.
     delay_in_file: Option<Millis>,
 }
 
@@ -66,16 +67,18 @@ pub(crate) struct RecordsToSave {
     pub(crate) affected_partitions: AffectedCounts,
 }
 
-/// The delay of a broker. `static_delay` is the value in a broker's properties file, which controllers do not see.
+/// The delay of a broker. `static_delay` is the value in its properties file, if that is known.
 pub(crate) fn delete_delay_ms(
     image: &Image,
     broker: BrokerId,
     static_delay: Option<Millis>,
 ) -> Millis {
+    dynamic_delay_ms(image, broker).or(static_delay).unwrap_or(DELETE_DELAY_DEFAULT_MS)
+}
+
+fn dynamic_delay_ms(image: &Image, broker: BrokerId) -> Option<Millis> {
     let value = |resource| image.config_value(&resource, DELETE_DELAY)?.trim().parse().ok();
-    let dynamic =
-        value(ConfigResource::broker(broker)).or_else(|| value(ConfigResource::cluster()));
-    dynamic.or(static_delay).unwrap_or(DELETE_DELAY_DEFAULT_MS)
+    value(ConfigResource::broker(broker)).or_else(|| value(ConfigResource::cluster()))
 }
 
 /// Whether this broker had all committed records of the partition.
@@ -111,13 +114,23 @@ impl<'a> RemainingReplicas<'a> {
         let transitions = self.history.broker_transitions(broker, deletion_stamp);
         let transitions: Vec<_> =
             transitions.map(|(stamp, transition)| (stamp.time, transition)).collect();
+        let reported_delay = self.history.reported_delays.get(&broker).copied();
         files_after_transitions(
             deletion_stamp.time,
             self.topic.unfenced_brokers.contains(&broker),
             &transitions,
-            delete_delay_ms(self.image, broker, self.delay_in_file),
+            delete_delay_ms(self.image, broker, reported_delay.or(self.delay_in_file)),
             self.now,
         )
+    }
+
+    /// Whether this broker counts as having removed its replicas only because its delay is assumed to be Kafka's default.
+    pub(crate) fn is_removal_assumed(&self, broker: BrokerId) -> bool {
+        self.topic.deletion_stamp.is_some()
+            && self.may_have_stored_records(broker)
+            && self.replica_files(broker) == ReplicaFiles::Removed
+            && !self.history.reported_delays.contains_key(&broker)
+            && dynamic_delay_ms(self.image, broker).is_none()
     }
 
     /// Whether this broker was started since the deletion.

@@ -88,6 +88,8 @@ pub(crate) struct RestorePlan {
     pub holders: BTreeMap<BrokerId, RecordHolder>,
     /// Topics that are not restored, because their records would be lost.
     pub(crate) records_to_save: Vec<RecordsToSave>,
+    /// The brokers that have removed the records of restored topics by now, unless their unknown files set a longer delay.
+    pub(crate) brokers_with_unknown_delay: BTreeSet<BrokerId>,
     /// The files by which the harm of configurations was judged.
     node_files: NodeFiles,
 }

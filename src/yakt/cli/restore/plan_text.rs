@@ -134,7 +134,7 @@ pub(super) fn format_plan(
         .flat_map(|partition| &partition.partitions)
         .any(|partition| partition.holders.is_empty())
     {
-        lines.push(empty_topics_note(selection, plan).to_owned());
+        lines.push(empty_topics_note(selection, plan));
     }
     lines.extend(format_brokers_to_start(&plan.holders));
     lines
@@ -246,14 +246,20 @@ fn format_value<T: Display>(
     format!("{key} now {}, {change}", text(now))
 }
 
-fn empty_topics_note(selection: &RestoreSelection, plan: &RestorePlan) -> &'static str {
-    match (selection.is_empty_accepted, plan.holders.is_empty()) {
-        (true, _) => "Restored topics are empty.",
-        (false, false) => "Partitions that none of these brokers has are restored empty.",
-        (false, true) => {
-            "Restored topics are empty: brokers have deleted their records. If server.properties sets a longer \
-             log.segment.delete.delay.ms, look for directories that end in -delete first, and use `yakt strays`."
-        }
+fn empty_topics_note(selection: &RestoreSelection, plan: &RestorePlan) -> String {
+    let unknown_brokers = Vec::from_iter(plan.brokers_with_unknown_delay.iter().copied());
+    if selection.is_empty_accepted {
+        "Restored topics are empty.".to_owned()
+    } else if !plan.holders.is_empty() {
+        "Partitions that none of these brokers has are restored empty.".to_owned()
+    } else if unknown_brokers.is_empty() {
+        "Restored topics are empty: brokers have deleted their records.".to_owned()
+    } else {
+        format!(
+            "Restored topics are empty. It is unknown whether records remain, because the log.segment.delete.delay.ms \
+             of {} is unknown. Look there for directories that end in -delete first, and use `yakt strays`.",
+            nodes_text("broker", &unknown_brokers)
+        )
     }
 }
 

@@ -158,6 +158,11 @@ impl RestorePlan {
             self.obstacles.push(format!("no broker of {name} is available: start one"));
             return;
         }
+        let former_replicas = missing_partitions.iter().flat_map(|partition| &partition.replicas);
+        self.brokers_with_unknown_delay.extend(
+            former_replicas
+                .filter(|id| !is_empty_accepted && remaining_replicas.is_removal_assumed(**id)),
+        );
         for broker in partitions.iter().flat_map(|partition| &partition.holders) {
             let holder = self.holders.entry(BrokerId(*broker)).or_default();
             holder.topics.insert(name.clone());

@@ -24,6 +24,7 @@ use yakt_core::records::{RegisterBrokerRecord, RemoveTopicRecord};
 use yakt_core::rules::brokers::broker_changes;
 use yakt_core::rules::configs::{MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE};
 use yakt_core::rules::elections::leader_eligibility::LeaderEligibility;
+use yakt_core::rules::policy::record_loss::NodeFiles;
 use yakt_core::rules::test_cluster::{CLUSTER_ID, TestCluster, topic_id};
 use yakt_core::rules::{BrokerChangePlan, Decision, periodic_tasks};
 
@@ -655,4 +656,23 @@ fn restore_names_the_broker_whose_stop_affects_least() {
     assert_eq!(brokers_to_stop(&[&[1, 2]], "2"), (vec![3], 0, 0));
     assert_eq!(brokers_to_stop(&[&[1], &[3], &[2, 3], &[2, 1]], "2"), (vec![2], 0, 2));
     assert_eq!(brokers_to_stop(&[&[1], &[1], &[2], &[2], &[3]], "1"), (vec![3], 1, 0));
+}
+
+#[test]
+fn restore_follows_the_delay_in_the_files_of_the_brokers() {
+    let mut cluster = ModelCluster::new(TestCluster::new(), 2).delete_topic();
+    cluster.controller.now += 10 * 60_000;
+    let report_file = |cluster: &mut ModelCluster, id, delay_ms: &str| {
+        let values = [(BrokerId(id), Ok([("file.delete.delay.ms", delay_ms.to_owned())].into()))];
+        let files = NodeFiles { values: values.into(), ..NodeFiles::default() };
+        cluster.deleted_topics.note_files(&files);
+        cluster.restore_plan()
+    };
+    let plan = report_file(&mut cluster, 1, "60000");
+    assert_eq!((plan.topics.len(), plan.brokers_with_unknown_delay), (1, [BrokerId(2)].into()));
+    let plan = report_file(&mut cluster, 2, "60000");
+    assert_eq!((plan.topics.len(), plan.brokers_with_unknown_delay), (1, [].into()));
+    let plan = report_file(&mut cluster, 2, "3600000");
+    assert!(plan.topics.is_empty(), "an empty topic would hide the records");
+    assert_eq!(plan.records_to_save[0].running_brokers, [BrokerId(2)].into());
 }
