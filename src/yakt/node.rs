@@ -31,6 +31,7 @@ mod confirmed_reads;
 mod controller_registration;
 mod start_line;
 pub(crate) mod state_log;
+mod stored_secrets;
 mod systemd;
 mod jwks_refresh;
 mod redirect_after_migration;
@@ -185,6 +186,7 @@ impl RunningNode {
     ) -> anyhow::Result<Self> {
         let settings = Arc::new(settings);
         disk_space::make_space_for_start(&settings.metadata_log_dir)?;
+        stored_secrets::close_to_other_users(&settings.metadata_log_dir);
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         // A port that is in use is reported before this node contacts any other.
         let kafka = wire::bind(&settings.listeners).await?;

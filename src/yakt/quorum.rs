@@ -89,6 +89,7 @@ use leadership::machine::ResignReason;
 use leadership::replica_rows::ReplicaRows;
 pub(crate) use log::free_space::{DiskReserve, DiskSpace};
 use log::open_store::LogStore;
+pub(crate) use log::store_layout::STORE_DIR;
 use membership::add_remove_voters::VoterManager;
 pub(crate) use membership::bootstrap_check::voters_with_log;
 pub(crate) use membership::join::request_to_add_node;
@@ -176,8 +177,7 @@ pub async fn send_versioned_request(
 
 /// Whether a file or folder of this name in a metadata directory belongs to the log.
 pub(crate) fn is_log_file(name: &str) -> bool {
-    [log::store_layout::STORE_DIR, log::quorum_state::FILE, peers::hard_states_file::FILE]
-        .contains(&name)
+    [STORE_DIR, log::quorum_state::FILE, peers::hard_states_file::FILE].contains(&name)
         || [membership::driver::SIGHTING_FILE, peers::former_addresses::FILE].contains(&name)
         || snapshot::is_snapshot_file(name)
 }
@@ -195,7 +195,7 @@ pub(crate) fn has_empty_hard_state(directory: &Path) -> bool {
 impl Quorum {
     /// Whether this metadata directory holds a log.
     pub fn has_log(directory: &Path) -> bool {
-        directory.join(log::store_layout::STORE_DIR).exists()
+        directory.join(STORE_DIR).exists()
     }
 
     /// Reports when this node must not continue: the process ends with status 1 and the message.

@@ -6,6 +6,7 @@
 mod make;
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -34,6 +35,26 @@ fn released_single_node_data_loads_and_runs() {
 #[ignore = "it takes long"]
 fn released_quorum_data_loads_and_runs() {
     for_each_release(assert_quorum_runs);
+}
+
+#[test]
+fn node_closes_the_secrets_that_a_release_left_readable() {
+    let archive_dir = unpack_archive("13509a21", "one.tar.gz");
+    let node_dir = archive_dir.path().join("3000");
+    let mut paths = vec![node_dir.join("data/raft"), node_dir.join("data/__cluster_metadata-0")];
+    let entries = fs::read_dir(node_dir.join("data")).unwrap().map(|entry| entry.unwrap().path());
+    paths.extend(entries.filter(|path| path.extension().is_some_and(|it| it == "checkpoint")));
+    assert!(paths.len() > 2, "{paths:?}");
+    for path in &paths {
+        fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    let lines = fs::read_to_string(node_dir.join("node.properties")).unwrap();
+    let node = Node::spawn(Path::new(YAKT), &node_dir, "info", &lines);
+    node.wait_until_ready();
+    // The node may have deleted an old snapshot.
+    for metadata in paths.iter().filter_map(|path| path.metadata().ok()) {
+        assert_eq!(metadata.permissions().mode() & 0o777, 0o750);
+    }
 }
 
 fn for_each_release(check: fn(&str)) {
@@ -111,7 +132,7 @@ fn export_to_kafka_needs_majority_of_logs() {
 
     let lines = "process.roles=controller\nnode.id=900\nlisteners=CONTROLLER://127.0.0.1:9093\n\
                  controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=127.0.0.1:9093\n\
-                 log.dirs=again\n";
+                 log.dirs=again\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
     fs::write(node_dir.join("again.properties"), lines).unwrap();
     let take_over =
         ["take-over", "-c", "again.properties", "--from", "back/41", "--from", "back/42"];

@@ -14,7 +14,7 @@ use rand::{RngExt, SeedableRng};
 use super::applied_state::AppliedState;
 use super::encoding::log_format_version;
 use super::log::quorum_state::{self, QuorumState};
-use super::log::{raft_log_storage, store_layout};
+use super::log::raft_log_storage;
 use super::openraft_types::{
     BatchEntry, EntryPayload, LogEntry, LogId, Member, Membership, Vote, log_id,
 };
@@ -76,7 +76,7 @@ async fn intact_store() -> tempfile::TempDir {
 }
 
 fn journal_path(directory: &Path) -> PathBuf {
-    let files = fs::read_dir(directory.join(store_layout::STORE_DIR)).unwrap();
+    let files = fs::read_dir(directory.join(STORE_DIR)).unwrap();
     let is_journal = |path: &PathBuf| path.extension().is_some_and(|name| name == "jnl");
     files.map(|file| file.unwrap().path()).find(is_journal).unwrap()
 }
@@ -140,7 +140,7 @@ async fn unfinished_store_is_recreated() {
 #[test]
 fn store_without_format_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
-    drop(fjall::Database::builder(directory.path().join(store_layout::STORE_DIR)).open().unwrap());
+    drop(fjall::Database::builder(directory.path().join(STORE_DIR)).open().unwrap());
     let error =
         open_store(directory.path(), raft_log_storage::CACHE_BYTES_MAX, None).err().unwrap();
     assert!(format!("{error:#}").contains("has no format version"), "{error:#}");
@@ -255,7 +255,7 @@ async fn damaged_table_is_rejected() {
         store.close();
     };
     tokio::task::spawn_blocking(flush).await.unwrap();
-    let tables = files_below(&directory.path().join(store_layout::STORE_DIR).join("keyspaces"));
+    let tables = files_below(&directory.path().join(STORE_DIR).join("keyspaces"));
     let pattern = vec![(ENTRIES / 2) as u8 ^ 0x5a; 3_000];
     let location = tables.iter().find_map(|path| {
         let bytes = fs::read(path).unwrap();
