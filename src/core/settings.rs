@@ -155,6 +155,8 @@ with_defaults! {
         pub metadata_log_max_snapshot_interval_ms: i64 = 3_600_000,
         /// `authorizer.class.name`: whether there is an authorizer. Without one there are no ACLs.
         pub authorizer_is_set: bool = false,
+        /// Whether that key is empty on purpose, and not just missing.
+        pub authorizer_is_declined: bool = false,
         /// `super.users`: principals as `Type:name` that are allowed everything.
         pub super_users: BTreeSet<String> = BTreeSet::new(),
         /// `allow.everyone.if.no.acl.found`: resources without ACLs are accessible to everyone.

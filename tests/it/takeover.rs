@@ -48,7 +48,7 @@ fn create_kafka_log_dir(root: &Path, id: i32, epoch: i32, files: &[&str]) -> Pat
 fn write_properties(root: &Path) {
     let text = "process.roles=controller\nnode.id=9000\nlisteners=CONTROLLER://127.0.0.1:9093\n\
                 controller.listener.names=CONTROLLER\ncontroller.quorum.bootstrap.servers=127.0.0.1:9093\n\
-                log.dirs=data\n";
+                log.dirs=data\nauthorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n";
     fs::write(root.join("node.properties"), text).unwrap();
 }
 

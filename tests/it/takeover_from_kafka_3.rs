@@ -87,6 +87,9 @@ fn finalized_zookeeper_cluster_migrates_with_warning() {
     let root = temp_directory();
     let root = root.path();
     prepare_directories(root, "zk-finalized");
+    assert_refused(root, &TAKE_OVER, "has 7 ACLs, and this node would allow every request");
+    let lines = fs::read_to_string(root.join("node.properties")).unwrap();
+    fs::write(root.join("node.properties"), lines + "authorizer.class.name=\n").unwrap();
     let check_output = successful_stdout(
         yakt_command(root, &[&TAKE_OVER[..], &["--check"]].concat()).output().unwrap(),
     );

@@ -279,6 +279,7 @@ pub static TABLE: &[SupportedKey] = &[
 
     SupportedKey::text_key("authorizer.class.name", |settings, value| {
         settings.authorizer_is_set = !value.is_empty();
+        settings.authorizer_is_declined = value.is_empty();
         match value {
             "" | STANDARD_AUTHORIZER => Ok(()),
             _ => Err(format!("it must be {STANDARD_AUTHORIZER}, or empty")),

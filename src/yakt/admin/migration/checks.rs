@@ -6,6 +6,7 @@ use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
 use crate::client::quorum_description::QuorumDescription;
 use crate::system::sockets::is_this_machine;
 use yakt_core::base::ids::listed;
+use yakt_core::base::text::phrases::count_text;
 use yakt_core::image::Image;
 use yakt_core::rules::brokers::kafka_3_9;
 use yakt_core::settings::Settings;
@@ -41,14 +42,10 @@ pub(crate) fn check_migration(
         .flatten()
         .chain(supported_clusters::unsupported_reasons(copies))
         .collect(),
-        warnings: [
-            check_addresses(copies, settings),
-            check_authorizer(copies, settings),
-            check_token_secret(copies, settings),
-        ]
-        .into_iter()
-        .flatten()
-        .collect(),
+        warnings: [check_addresses(copies, settings), check_token_secret(copies, settings)]
+            .into_iter()
+            .flatten()
+            .collect(),
     }
 }
 
@@ -164,10 +161,16 @@ fn check_addresses(copies: &KafkaQuorumCopies, settings: &Settings) -> Option<St
     })
 }
 
-fn check_authorizer(copies: &KafkaQuorumCopies, settings: &Settings) -> Option<String> {
+/// The obstacle if the node has a new file. Only controllers with an authorizer create ACLs, so a file without one would probably
+/// open a closed cluster.
+pub(crate) fn check_authorizer(copies: &KafkaQuorumCopies, settings: &Settings) -> Option<String> {
     let count = copies.image.acl_count();
-    (count > 0 && !settings.authorizer_is_set).then(|| {
-        format!("the cluster has {count} ACLs, and authorizer.class.name is not set for this node")
+    (count > 0 && !settings.authorizer_is_set && !settings.authorizer_is_declined).then(|| {
+        format!(
+            "the cluster has {}, and this node would allow every request: set authorizer.class.name as on the old \
+             controllers, or to an empty value if they had none",
+            count_text(count, "ACL")
+        )
     })
 }
 
