@@ -8,7 +8,7 @@
 //! that is in both has the value of the defaults, which is the later one.
 
 pub mod move_intent;
-pub(crate) mod move_removal;
+pub mod move_removal;
 pub mod move_throttles;
 pub mod undersized_topics;
 

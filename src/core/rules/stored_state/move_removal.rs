@@ -15,7 +15,7 @@ pub(crate) fn removal_records(image: &Image) -> Vec<Record> {
 }
 
 /// Whether [`removal_records`] would end an operation.
-pub(crate) fn has_operation(image: &Image) -> bool {
+pub fn has_operation(image: &Image) -> bool {
     !cancellation_records(image).is_empty()
 }
 

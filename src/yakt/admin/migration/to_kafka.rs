@@ -28,6 +28,7 @@ use yakt_core::records::control::ControlRecord;
 use yakt_core::rules::elections::marked_partitions::MarkedPartitions;
 use yakt_core::rules::maintenance::demotions::{Demotions, EXPORT_WARNING};
 use yakt_core::rules::policy;
+use yakt_core::rules::stored_state::move_removal;
 use yakt_core::settings::Settings;
 use yakt_core::settings::listeners::parse_voters;
 
@@ -86,6 +87,9 @@ pub(crate) async fn write_directories(
     voters.iter().map(write).collect()
 }
 
+const MOVES_WARNING: &str = "partitions are being moved. Kafka's controllers finish the running copies, begin no others, \
+    and keep the throttles. Remove those afterwards with kafka-configs.sh";
+
 /// Warns of what Kafka's controllers will find in this image, and not handle as YAKt does. Each warning lacks its last
 /// period. Returns the obstacle if partitions are marked, and `confirmed_marks` is not their code.
 pub(super) fn check_export(
@@ -95,6 +99,9 @@ pub(super) fn check_export(
 ) -> Option<String> {
     if !Demotions::of(image).demoted_brokers().is_empty() {
         warn(EXPORT_WARNING);
+    }
+    if move_removal::has_operation(image) {
+        warn(MOVES_WARNING);
     }
     if policy::has_policy(image) {
         warn(policy::MIGRATION_WARNING);
