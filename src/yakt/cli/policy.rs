@@ -209,9 +209,9 @@ fn format_list(
     }
     let omitted_note = match (count.saturating_sub(entries.len()), entries.len()) {
         (0, _) => None,
-        (omitted_count, LISTED_MAX) => Some(format!(
-            "and {omitted_count} more: GET /v1/policy?skip={LISTED_MAX} continues the list"
-        )),
+        (omitted_count, LISTED_MAX) => {
+            Some(format!("and {omitted_count} more: GET /v1/policy lists them in pages"))
+        }
         (omitted_count, _) => Some(format!("and {omitted_count} more: use --all")),
     };
     let lines: String = entries.chain(omitted_note).map(|line| format!("\n  {line}")).collect();
