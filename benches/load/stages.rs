@@ -163,9 +163,8 @@ impl Stage {
     /// How often the stage starts its controllers.
     fn run_count(self, subject: Subject, workload: &Workload) -> u32 {
         match (self, subject) {
-            (Self::Start, _) | (Self::BrokerCrash | Self::PowerLoss, Subject::Yakt) => {
-                workload.run_count
-            }
+            (Self::Start | Self::BrokerCost, _)
+            | (Self::BrokerCrash | Self::PowerLoss, Subject::Yakt) => workload.run_count,
             // These repeat their measurements themselves.
             (
                 Self::Load

@@ -16,14 +16,14 @@ const STEADY_ROUNDS: usize = 4;
 
 /// The lowest latency of each kind of request, round by round.
 #[derive(Default)]
-pub(crate) struct WarmUp {
+struct WarmUp {
     lowest_latencies: Vec<f64>,
     steady_round_count: usize,
 }
 
 impl WarmUp {
     /// Notes the latencies of a round, always in the same order.
-    pub(crate) fn record_round(&mut self, latencies: &[f64]) {
+    fn record_round(&mut self, latencies: &[f64]) {
         self.lowest_latencies.resize(latencies.len(), f64::INFINITY);
         self.steady_round_count += 1;
         for (lowest_latency, latency) in self.lowest_latencies.iter_mut().zip(latencies) {
@@ -33,9 +33,27 @@ impl WarmUp {
         }
     }
 
-    pub(crate) fn is_warm(&self) -> bool {
+    fn is_warm(&self) -> bool {
         self.steady_round_count >= STEADY_ROUNDS
     }
+}
+
+/// Repeats `round`, which returns its costs, until they have stopped falling. It gets this fraction of the time for a warm-up.
+pub(crate) async fn warm_up<const N: usize>(
+    subject: Subject,
+    workload: &Workload,
+    time_divisor: u32,
+    mut round: impl AsyncFnMut() -> Result<[f64; N]>,
+) -> Result<Duration> {
+    let (time_min, time_max) = match subject {
+        Subject::Yakt => (Duration::ZERO, workload.yakt_warm_up_max),
+        _ => (workload.apache_warm_up_min, workload.apache_warm_up_max),
+    };
+    let (start, mut progress) = (Instant::now(), WarmUp::default());
+    while start.elapsed() * time_divisor < if progress.is_warm() { time_min } else { time_max } {
+        progress.record_round(&round().await?);
+    }
+    Ok(start.elapsed())
 }
 
 /// Repeats a measurement until its cost has stopped falling, and returns the runs after that.
@@ -44,16 +62,7 @@ pub(crate) async fn measure_warm(
     workload: &Workload,
     measure: impl AsyncFn() -> Result<f64>,
 ) -> Result<Vec<f64>> {
-    let (time_min, time_max) = match subject {
-        Subject::Yakt => (Duration::ZERO, workload.yakt_warm_up_max),
-        _ => (workload.apache_warm_up_min, workload.apache_warm_up_max),
-    };
-    let (start, mut warm_up) = (Instant::now(), WarmUp::default());
-    while start.elapsed() * SINGLE_LOAD_DIVISOR
-        < if warm_up.is_warm() { time_min } else { time_max }
-    {
-        warm_up.record_round(&[measure().await?]);
-    }
+    warm_up(subject, workload, SINGLE_LOAD_DIVISOR, async || Ok([measure().await?])).await?;
     let mut costs = Vec::new();
     for _ in 0..workload.run_count {
         costs.push(measure().await?);

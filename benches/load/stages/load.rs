@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use kafka_protocol::ResponseError;
@@ -21,7 +21,7 @@ use crate::floor;
 use crate::plan::Workload;
 use crate::process;
 use crate::results::Results;
-use crate::warm_up::{WarmUp, measure_warm};
+use crate::warm_up::{measure_warm, warm_up};
 
 /// The names of these topics begin above those that others have made.
 const FIRST_NUMBER: u64 = 1 << 32;
@@ -184,21 +184,16 @@ impl Bench {
 
     /// Alternates between the measured loads until none of them gets faster. Returns how long that took.
     async fn warm_up(&self, subject: Subject, allocate: Allocate) -> Result<Duration> {
-        let (duration_min, duration_max) = match subject {
-            Subject::Yakt => (Duration::ZERO, self.workload.yakt_warm_up_max),
-            _ => (self.workload.apache_warm_up_min, self.workload.apache_warm_up_max),
-        };
-        let (start, mut progress) = (Instant::now(), WarmUp::default());
-        while start.elapsed() < if progress.is_warm() { duration_min } else { duration_max } {
+        let round = async || {
             let loads = [
                 self.create_and_delete_topics(64, 1, WARM_UP_LOAD).await?,
                 self.run_load(64, 1, WARM_UP_LOAD, allocate).await?,
                 self.create_and_delete_topics(1, 1, WARM_UP_LOAD).await?,
                 self.run_load(1, 1, WARM_UP_LOAD, allocate).await?,
             ];
-            progress.record_round(&loads.map(|load| load.result.latencies.quantile_ms(0.5)));
-        }
-        Ok(start.elapsed())
+            Ok(loads.map(|load| load.result.latencies.quantile_ms(0.5)))
+        };
+        warm_up(subject, &self.workload, 1, round).await
     }
 
     /// One measured load of CreateTopics.

@@ -22,7 +22,7 @@ use crate::kafka_reader::{KafkaReader, PARTITION_BYTES_MIN, encode_frame};
 use crate::plan::Workload;
 use crate::process;
 use crate::results::Results;
-use crate::warm_up::WarmUp;
+use crate::warm_up::warm_up;
 
 /// A topic is created or deleted after each such pause.
 const CHANGE_INTERVAL: Duration = Duration::from_millis(50);
@@ -86,7 +86,8 @@ pub(super) async fn measure_metadata_speed(
         add_partitions(&mut cluster, cluster_size..row.cluster_size).await?;
         cluster_size = row.cluster_size;
         server.wait_for_partitions(cluster_size).await?;
-        server.warm_up(row, subject, workload).await?;
+        let round = async || Ok([server.measure(row, workload.warm_up_duration).await?.1]);
+        warm_up(subject, workload, ROWS.len() as u32, round).await?;
         for _ in 0..workload.run_count {
             let (rate, cpu_us) = server.measure(row, workload.load_duration).await?;
             results.record(subject, &format!("metadata.{}.rate", row.key), rate);
@@ -114,23 +115,6 @@ impl Server {
             }
             ensure!(start.elapsed() < CATCH_UP_TIMEOUT, "the broker does not list all partitions");
             sleep(POLL_INTERVAL).await;
-        }
-    }
-
-    /// Each row gets its share of the time for a warm-up.
-    async fn warm_up(&mut self, row: &Row, subject: Subject, workload: &Workload) -> Result<()> {
-        let (time_min, time_max) = match subject {
-            Subject::Yakt => (Duration::ZERO, workload.yakt_warm_up_max),
-            _ => (workload.apache_warm_up_min, workload.apache_warm_up_max),
-        };
-        let (start, mut warm_up) = (Instant::now(), WarmUp::default());
-        loop {
-            let (_, cpu_us) = self.measure(row, workload.warm_up_duration).await?;
-            warm_up.record_round(&[cpu_us]);
-            let time = start.elapsed() * ROWS.len() as u32;
-            if time >= time_max || time >= time_min && warm_up.is_warm() {
-                return Ok(());
-            }
         }
     }
 
