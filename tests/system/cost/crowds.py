@@ -3,6 +3,7 @@
 import argparse
 import contextlib
 import http.client
+import re
 import resource
 import select
 import socket
@@ -36,6 +37,15 @@ def count_unfinished(count: int, work: Callable[[int], object]) -> int:
     """Runs the work of all clients at once."""
     with ThreadPoolExecutor(count) as threads:
         return sum(future.exception() is not None for future in [threads.submit(work, it) for it in range(count)])
+
+
+def socket_memory_mb(ports: list[int]) -> float:
+    """What the kernel holds for the connections to these ports. It counts towards the memory limit of a container."""
+    condition = " or ".join(f"sport = :{port}" for port in ports)
+    listing = subprocess.run(["ss", "-Htmn", f"( {condition} )"], check=True, capture_output=True, text=True).stdout
+    buffers = re.findall(r"skmem:\(r(\d+),rb\d+,t\d+,tb\d+,f(-?\d+),w(\d+)", listing)
+    assert buffers, listing
+    return sum(int(size) for sizes in buffers for size in sizes) / 2**20
 
 
 def acls_with_hosts(quorum: SecuredQuorum, begin: Callable[[], None]) -> Iterator[str]:
@@ -166,7 +176,10 @@ def stopped_clients(quorum: SecuredQuorum, begin: Callable[[], None]) -> Iterato
         time.sleep(0.002)
     time.sleep(5)
     quorum.connect("app").call(frames.API_VERSIONS, 3, frames.text("crowd") + frames.text("1") + frames.TAGS)
-    yield from ()
+    process_mb, sockets_mb = memory_mb(quorum.pid, b"VmHWM"), socket_memory_mb([http_port, quorum.port(quorum.leader)])
+    print(f"crowd stopped_clients: the sockets take {sockets_mb:.0f} MB", flush=True)
+    if process_mb + sockets_mb > MEMORY_MB_MAX:
+        yield f"memory with the sockets {process_mb + sockets_mb:.0f} > {MEMORY_MB_MAX}"
 
 
 CROWDS: list[Crowd] = [acls_with_hosts, tls_handshakes, slow_link, slow_readers, busy_leader, stopped_clients]
