@@ -8,7 +8,6 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
-use bytes::BytesMut;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
 use kafka_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
@@ -19,7 +18,7 @@ use crate::base::ids::{BrokerId, ENDPOINTS_MAX, base64, directory, security_prot
 use crate::base::refusal::{self, Refusal};
 use crate::base::text::normalization;
 use crate::image::BrokerRegistration;
-use crate::records::{BrokerEndpoint, BrokerFeature, NoOpRecord, Record, RegisterBrokerRecord};
+use crate::records::{BrokerEndpoint, BrokerFeature, NoOpRecord, RegisterBrokerRecord};
 use crate::rules::brokers::broker_changes;
 use crate::rules::elections::leader_eligibility::metadata_version;
 use crate::rules::{BrokerChangePlan, Decision, DecisionContext, ReadContext, SoftStateChange};
@@ -298,10 +297,7 @@ fn unsupported_level_error(name: &str, level: i16, range: &RangeInclusive<i16>) 
 }
 
 fn check_record_size(record: &RegisterBrokerRecord) -> Result<(), Refusal> {
-    let record = Record::from(record.clone());
-    let mut value = BytesMut::new();
-    let encode_result = record.encode_version(record.version_max(), &mut value);
-    if encode_result.is_err() || value.len() > REGISTRATION_BYTES_MAX {
+    if !record.body_size().is_ok_and(|size| size <= REGISTRATION_BYTES_MAX) {
         return Err(refusal::invalid_request(format!(
             "A registration has at most {REGISTRATION_BYTES_MAX} bytes in the log."
         )));

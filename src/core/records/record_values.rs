@@ -5,12 +5,20 @@
 
 use bytes::BytesMut;
 
-use super::field_codec::{self, DecodeError, EncodeError, RecordReader};
-use super::record_table::{BrokerRegistrationChangeRecord, Record};
+use super::field_codec::{self, DecodeError, EncodeError, MessageCodec, RecordReader};
+use super::record_table::{BrokerRegistrationChangeRecord, Record, RegisterBrokerRecord};
 use crate::base::features::gate;
 
 /// The only frame version there is.
 const FRAME_VERSION: u32 = 1;
+
+impl RegisterBrokerRecord {
+    /// The size of its body in the newest version, without encoding it. Errors as [`Record::encode`].
+    pub(crate) fn body_size(&self) -> Result<usize, EncodeError> {
+        let version = Self::SCHEMA.version_max;
+        self.check_encodable(version).map(|()| self.encoded_size(version))
+    }
+}
 
 impl Record {
     /// Appends the encoded value in the version for `metadata_version`. On an error nothing is appended: a
