@@ -2,11 +2,14 @@
 
 usage: mirror.py FILE URL...
 
-Each URL is the HTTP listener of a controller, such as http://127.0.0.1:5012.
+Each URL is the HTTP listener of a controller, such as http://127.0.0.1:5012. On a secured cluster, set MIRROR_LOGIN to
+USER:PASSWORD.
 """
 
+import base64
 import itertools
 import json
+import os
 import sys
 import time
 from http import HTTPStatus
@@ -14,7 +17,7 @@ from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 from urllib.error import HTTPError
-from urllib.request import urlopen
+from urllib.request import Request, urlopen
 
 FIRST_CURSOR = "0"
 PAGE_SIZE = 10_000
@@ -27,7 +30,10 @@ JsonObject = dict[str, Any]
 def fetch_page(url: str, cursor: str) -> JsonObject:
     """The changes after the cursor. If there are none, the controller waits for the next one."""
     query = f"after={cursor}&limit={PAGE_SIZE}&wait={WAIT_SECONDS}"
-    with urlopen(f"{url}/v1/deltas?{query}", timeout=TIMEOUT_SECONDS) as response:
+    request = Request(f"{url}/v1/deltas?{query}")
+    if login := os.environ.get("MIRROR_LOGIN"):
+        request.add_unredirected_header("Authorization", f"Basic {base64.b64encode(login.encode()).decode()}")
+    with urlopen(request, timeout=TIMEOUT_SECONDS) as response:
         page: JsonObject = json.load(response)
     return page
 
@@ -68,7 +74,7 @@ def mirror(path: Path, urls: list[str]) -> None:
         except (OSError, HTTPException, ValueError) as error:
             print(f"{url}: {error}", file=sys.stderr)
             if isinstance(error, HTTPError) and error.code == HTTPStatus.BAD_REQUEST:
-                cursor = FIRST_CURSOR  # The cursor belongs to another cluster.
+                cursor = FIRST_CURSOR  # The controller cannot read this cursor.
         time.sleep(1)
 
 
