@@ -16,7 +16,7 @@ x-controller: &controller
 
 services:
   c1:
-    image: &image yakt:0.7.0
+    image: &image yakt:0.8.0
     # The image is built by scripts/package. No registry has it.
     pull_policy: never
     hostname: c1
