@@ -10,6 +10,10 @@
 //!
 //! The stream must keep its rate in requests and in records. Only the first shows a slowed client that writes nothing, and only
 //! the second shows one that writes much in few requests. Requests without records begin no collection, because they cost brokers nothing.
+//!
+//! A client that waits for each response, and that starts during another stream, can be limited to one request in each
+//! `controller.quorum.append.linger.ms` for 30 seconds. It stays limited while it loses less than a quarter of the requests and
+//! records of all clients.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,10 @@
 //! Reads a cluster whose controllers are Apache's. `yakt observe` follows their log for as long as it runs; the other
 //! commands read it once.
 //!
+//! After its login, the observer sends controllers only ApiVersions, DescribeCluster, DescribeQuorum, Fetch and FetchSnapshot.
+//! It has no node id, so the quorum does not list it. It deletes old history when it takes a snapshot, which is after 20 MiB of
+//! records at the earliest.
+//!
 //! | file | contents |
 //! |---|---|
 //! | `quorum_follower` | fetches the committed records, and applies them |
