@@ -200,7 +200,8 @@ fn migration_inside_the_old_directories_has_one_leader() {
         create_kafka_log_dir(root, *id, 9, &[LOG]);
         let text = format!(
             "process.roles=controller\nnode.id={id}\nlisteners=CONTROLLER://{address}\ncontroller.listener.names=CONTROLLER\n\
-             controller.quorum.voters={voters}\nlog.dirs={id}/yakt\nyakt.http.listeners=http://127.0.0.1:0\n"
+             controller.quorum.voters={voters}\nlog.dirs={id}/yakt\nyakt.http.listeners=http://127.0.0.1:0\n\
+             authorizer.class.name=\n"
         );
         fs::write(root.join(format!("{id}.properties")), text).unwrap();
     }
