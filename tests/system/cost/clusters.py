@@ -268,6 +268,8 @@ class Cluster:
             self.call("CreatePartitions", {"count": count + added, "assignments": assignments})
         name = t.Series(lambda _, index: subjects.HTTP_BROKER_TOPIC)
         self.create_topics(name, 1, [subjects.HTTP_BROKER, 1])
+        # A controller finds no coordinator without this topic, which only brokers create.
+        self.create_topics(t.Series(lambda _, index: "__consumer_offsets"), 1, [1, 2, 3])
         self.facts.http_topic_id = self.http_json(f"/v1/topics/{subjects.HTTP_BROKER_TOPIC}")["id"]
 
     def add_faults(self) -> None:
