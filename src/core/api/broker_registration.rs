@@ -297,7 +297,7 @@ fn unsupported_level_error(name: &str, level: i16, range: &RangeInclusive<i16>) 
 }
 
 fn check_record_size(record: &RegisterBrokerRecord) -> Result<(), Refusal> {
-    if !record.body_size().is_ok_and(|size| size <= REGISTRATION_BYTES_MAX) {
+    if !record.value_size().is_ok_and(|size| size <= REGISTRATION_BYTES_MAX) {
         return Err(refusal::invalid_request(format!(
             "A registration has at most {REGISTRATION_BYTES_MAX} bytes in the log."
         )));
@@ -569,5 +569,15 @@ mod tests {
         let mut request = registration_request(2, 1);
         request.log_dirs.clear();
         assert_eq!(fixture.send_request(&request, 1).error_code, 0);
+    }
+
+    #[test]
+    fn size_of_a_registration_is_that_of_its_encoded_value() {
+        let registration =
+            RegisterBrokerRecord { rack: Some("a".repeat(200)), ..Default::default() };
+        let (record, mut value) =
+            (crate::records::Record::from(registration.clone()), bytes::BytesMut::new());
+        record.encode_version(record.version_max(), &mut value).unwrap();
+        assert_eq!(registration.value_size().unwrap(), value.len());
     }
 }

@@ -13,10 +13,12 @@ use crate::base::features::gate;
 const FRAME_VERSION: u32 = 1;
 
 impl RegisterBrokerRecord {
-    /// The size of its body in the newest version, without encoding it. Errors as [`Record::encode`].
-    pub(crate) fn body_size(&self) -> Result<usize, EncodeError> {
+    /// The size of its value in the newest version, without encoding it. Errors as [`Record::encode`].
+    pub(crate) fn value_size(&self) -> Result<usize, EncodeError> {
+        // The frame version, this record's number and its version take one byte each.
+        const HEADER_BYTES: usize = 3;
         let version = Self::SCHEMA.version_max;
-        self.check_encodable(version).map(|()| self.encoded_size(version))
+        self.check_encodable(version).map(|()| HEADER_BYTES + self.encoded_size(version))
     }
 }
 
