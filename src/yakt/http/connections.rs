@@ -211,7 +211,7 @@ async fn serve_connection(
             }))
         })
     });
-    if let Err(error) = sockets::set_stream_options(&stream) {
+    if let Err(error) = sockets::set_accepted_stream_options(&stream) {
         tracing::debug!(%peer, %error, "an HTTP connection was closed before its first request");
         return;
     }

@@ -33,6 +33,12 @@ const PROBES_MAX: u32 = 3;
 /// it must be long enough for all probes.
 pub(crate) const UNREAD_WAIT_MAX: Duration = Duration::from_secs(60);
 
+/// The kernel takes no more of a response while it holds this many bytes that it cannot send yet. Otherwise it would hold
+/// up to 4 MiB for each client that stops reading, outside of [`super::response_memory`] but within a container's limit.
+/// Bytes on their way do not count, so a long round trip does not lower the rate.
+#[cfg(target_os = "linux")]
+const UNSENT_BYTES_MAX: u32 = 16 * 1024;
+
 /// All interfaces: through IPv6, which also accepts IPv4, or IPv4 alone if the kernel has no IPv6.
 const WILDCARD_ADDRESSES: [IpAddr; 2] =
     [IpAddr::V6(Ipv6Addr::UNSPECIFIED), IpAddr::V4(Ipv4Addr::UNSPECIFIED)];
@@ -107,6 +113,12 @@ pub(crate) fn set_stream_options(stream: &TcpStream) -> io::Result<()> {
     environment::configure_stream(stream, UNREAD_WAIT_MAX, |socket| set_socket_options(socket))
 }
 
+/// [`set_stream_options`] for a connection that a listener has accepted, whose client may not read its responses.
+pub(crate) fn set_accepted_stream_options(stream: &TcpStream) -> io::Result<()> {
+    set_stream_options(stream)?;
+    environment::configure_stream(stream, UNREAD_WAIT_MAX, |socket| limit_unsent_bytes(socket))
+}
+
 /// Makes the kernel end the connection if data that it has sent is not acknowledged for this long.
 pub(crate) fn set_unacknowledged_time_max(stream: &TcpStream, time: Duration) -> io::Result<()> {
     environment::configure_stream(stream, time, |socket| set_user_timeout(socket, time))
@@ -121,6 +133,17 @@ fn set_user_timeout(socket: impl AsFd, time: Duration) -> io::Result<()> {
 /// Only Linux has this option. Other systems end such a connection after their own limit of retransmissions.
 #[cfg(not(target_os = "linux"))]
 fn set_user_timeout(_: impl AsFd, _: Duration) -> io::Result<()> {
+    Ok(())
+}
+
+#[cfg(target_os = "linux")]
+fn limit_unsent_bytes(socket: impl AsFd) -> io::Result<()> {
+    socket2::SockRef::from(&socket).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)
+}
+
+/// Other systems limit only the whole buffer.
+#[cfg(not(target_os = "linux"))]
+fn limit_unsent_bytes(_: impl AsFd) -> io::Result<()> {
     Ok(())
 }
 
@@ -191,6 +214,26 @@ mod tests {
         for host in ["192.0.2.1", "0.0.0.0", "yakt.example", ""] {
             assert!(!is_this_machine(host), "{host}");
         }
+    }
+
+    #[tokio::test]
+    #[cfg(target_os = "linux")]
+    async fn kernel_holds_little_for_a_client_that_does_not_read() {
+        use futures::FutureExt;
+        use tokio::io::AsyncWriteExt;
+
+        let port = BoundPort::take("X".to_owned(), "127.0.0.1", 0).await.unwrap();
+        let listener = port.listen().unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let (mut stream, _) = listener.accept().await.unwrap();
+        set_accepted_stream_options(&stream).unwrap();
+        let response = vec![0; 8 << 20];
+        let mut written = stream.write(&response).await.unwrap();
+        while let Some(result) = stream.write(&response).now_or_never() {
+            written += result.unwrap();
+        }
+        let client_bytes = sockopt::socket_recv_buffer_size(&client).unwrap();
+        assert!(written < client_bytes + 128 * 1024, "{written} bytes, beside {client_bytes}");
     }
 
     #[test]

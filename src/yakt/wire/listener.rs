@@ -218,7 +218,7 @@ fn start_connection(
     dispatcher: &Arc<Dispatcher>,
     threads: &Arc<ConnectionThreads>,
 ) -> io::Result<()> {
-    sockets::set_stream_options(&stream)?;
+    sockets::set_accepted_stream_options(&stream)?;
     let local_address = stream.local_addr()?;
     let security = dispatcher.security.at(&origin.listener);
     let authenticator = ConnectionAuthenticator::new(security.clone(), &dispatcher.logins);
