@@ -21,9 +21,13 @@ pub(super) fn close_to_other_users(directory: &Path) {
             || path.ends_with(LOG_DIRECTORY)
             || path.extension().is_some_and(|it| it == "checkpoint");
         let mode = fs::metadata(&path).map_or(0, |metadata| metadata.permissions().mode());
-        if has_secrets && mode & RIGHTS_OF_OTHERS != 0 {
-            // Only the owner can change a mode, and some file systems have none.
-            fs::set_permissions(&path, Permissions::from_mode(mode & !RIGHTS_OF_OTHERS)).ok();
+        // Only the owner can change a mode, and some file systems have none. Neither is a reason to stop a controller.
+        if has_secrets
+            && mode & RIGHTS_OF_OTHERS != 0
+            && let Err(error) =
+                fs::set_permissions(&path, Permissions::from_mode(mode & !RIGHTS_OF_OTHERS))
+        {
+            tracing::warn!(%error, "all users of this host can read the secrets in {}", path.display());
         }
     }
 }
