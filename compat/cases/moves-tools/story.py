@@ -3,6 +3,7 @@
 import json
 import os
 import threading
+from collections.abc import Callable
 
 from confluent_kafka import Producer
 
@@ -93,11 +94,11 @@ def backup_and_deletion(cluster: ToolsCluster) -> None:
     cluster.check_no_throttle()
 
 
-def migration(cluster: ToolsCluster) -> None:
+def migration(cluster: ToolsCluster, migrate_back: Callable[[], None]) -> None:
     cluster.fill("last", [[3, 1]] * 3, 3 * MB)
     cluster.command("decommission", "3", "--throttle", "1kB", "--yes")
     cluster.await_copies()
-    cluster.hand_back()
+    migrate_back()
     admin = clients.admin(cluster.servers())
     until("the moves end", lambda: [sorted(it.replicas) for it in clients.described(admin, "last").values()] == [[1, 2]] * 3)
     say("Apache's controllers took the quorum back, and completed the running moves")
@@ -117,7 +118,15 @@ def main() -> None:
         verifier = clients.RecordVerifier(cluster.servers(), "account")
         kafkas_tool(cluster)
         backup_and_deletion(cluster)
-        migration(cluster)
+        migration(cluster, cluster.hand_back)
+        cluster.check_records(verifier)
+    say("export during a move")
+    with ToolsCluster("export", controllers=1, brokers=3) as cluster:
+        cluster.add_controllers(min_insync_replicas=1)
+        cluster.start_brokers({1: None, 2: None, 3: None}, offsets_topic_replication_factor=2)
+        clients.create_topic_at(cluster.servers(), "account", spread([1, 2], 2, 2))
+        verifier = clients.RecordVerifier(cluster.servers(), "account")
+        migration(cluster, cluster.to_apache)
         cluster.check_records(verifier)
 
 

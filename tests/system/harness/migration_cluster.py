@@ -211,7 +211,7 @@ class MigrationCluster(StockCluster):
         self.controllers[id].terminate()
         out = os.path.join(self.folder, "back")
         named = f"{id}@{self.controller_addresses[id]}"
-        file = os.path.join(self.folder, f"yakt-{id}.properties")
+        file = self.controllers[id].arguments[0]
         self.yakt("export", "-c", file, "--controllers", named, "-o", out, *options)
         servers = {"controller.quorum.voters": None, "controller.quorum.bootstrap.servers": self.at_controllers}
         path = self.write("back", self.of_controller(id, "back") | servers | {"log.dirs": os.path.join(out, str(id))})

@@ -35,6 +35,7 @@ class Node(Process):
         environment: Mapping[str, str] | None = None,
     ) -> None:
         super().__init__(name, [*prefix, program, "run", *arguments], log, "is up", environment)
+        self.arguments = arguments
         self.http = http
         self.program_index = len(prefix)
 

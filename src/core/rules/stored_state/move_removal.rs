@@ -19,7 +19,8 @@ pub fn has_operation(image: &Image) -> bool {
     !cancellation_records(image).is_empty()
 }
 
-fn cancellation_records(image: &Image) -> Vec<Record> {
+/// The part of [`removal_records`] that ends an operation.
+pub fn cancellation_records(image: &Image) -> Vec<Record> {
     let mut lists = move_throttles::ThrottleLists::new(image);
     for (topic, index) in move_throttles::marked_partitions(image) {
         lists.release(topic, index);

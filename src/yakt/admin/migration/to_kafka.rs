@@ -1,7 +1,7 @@
 //! Writes data directories with which Apache's controllers continue the cluster of stopped YAKt nodes.
 //!
-//! Each holds the newest part of the log, a snapshot at its end, and one more batch, which names the new voters:
-//! brokers find the address of a controller only there. That batch has an epoch of its own, because nodes whose records
+//! Each holds the newest part of the log, a snapshot at its end, and one more segment, which names the new voters:
+//! brokers find the address of a controller only there. That segment has an epoch of its own, because nodes whose records
 //! are missing here may have used the earlier ones. The first election uses the next epoch (`quorum-state`).
 
 use std::fs;
@@ -87,8 +87,8 @@ pub(crate) async fn write_directories(
     voters.iter().map(write).collect()
 }
 
-const MOVES_WARNING: &str = "partitions are being moved. Kafka's controllers finish the running copies, begin no others, \
-    and keep the throttles. Remove those afterwards with kafka-configs.sh";
+const MOVES_WARNING: &str = "partitions are being moved. Kafka's controllers finish the running copies without a \
+    throttle, and begin no others";
 
 /// Warns of what Kafka's controllers will find in this image, and not handle as YAKt does. Each warning lacks its last
 /// period. Returns the obstacle if partitions are marked, and `confirmed_marks` is not their code.
@@ -204,11 +204,24 @@ fn write_voter_directory(
     write_snapshot(published_state, header, &log)?;
     let end = image.end_offset();
     let epoch = cluster.epoch.saturating_add(1);
-    let voter_records =
-        [ControlRecord::KRaftVersion(1), ControlRecord::KRaftVoters(voters.to_vec())];
-    let batch = Batch::control(end, epoch, image.last_time(), &voter_records)?;
-    write_durably(&log.join(format!("{end:020}.log")), &batch.0)?;
+    write_durably(&log.join(format!("{end:020}.log")), &last_segment(image, voters, epoch)?)?;
     write_durably(&log.join(kafka_quorum_state::FILE), kafka_quorum_state::text(epoch).as_bytes())?;
     let meta = MetaProperties::new(cluster.id.to_owned(), voter.id, voter.directory_id);
     meta.write(directory, SystemClock::new().now())
+}
+
+/// The batches that follow the image: the new voters, and the end of all moves, whose throttles Kafka's controllers would
+/// never remove. Each record has its own batch, so that none exceeds the limit of a batch.
+fn last_segment(image: &Image, voters: &[Voter], epoch: Epoch) -> Result<Vec<u8>> {
+    let metadata_version = image.features().metadata_version().context("the log is still empty")?;
+    let time = image.last_time();
+    let voter_records =
+        [ControlRecord::KRaftVersion(1), ControlRecord::KRaftVoters(voters.to_vec())];
+    let mut batch = Batch::control(image.end_offset(), epoch, time, &voter_records)?;
+    let mut segment = batch.0.to_vec();
+    for record in move_removal::cancellation_records(image) {
+        batch = Batch::build(batch.next_offset(), epoch, time, metadata_version, &[record])?;
+        segment.extend_from_slice(&batch.0);
+    }
+    Ok(segment)
 }
