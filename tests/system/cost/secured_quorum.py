@@ -39,7 +39,6 @@ class SecuredQuorum(Cluster):
         super().__init__(folder, random_cluster_id(), {id: free_address() for id in (3001, 3002, 3003)})
         authority = Authority(str(folder / "certificates"))
         self.tls = ssl.create_default_context(cafile=authority.file)
-        self.tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
         login = 'username="admin" password="admin" user_admin="admin" user_app="app"'
         self.properties = {
             "listener.security.protocol.map": "CONTROLLER:SASL_SSL",

@@ -4,6 +4,8 @@ import os
 import subprocess
 
 NAMES = "subjectAltName=DNS:localhost,IP:127.0.0.1"
+# Python refuses an authority without it.
+KEY_USAGE = "keyUsage=critical,keyCertSign,cRLSign"
 
 
 class Authority:
@@ -13,7 +15,7 @@ class Authority:
         self.folder, self.days = folder, str(days)
         os.makedirs(folder, exist_ok=True)
         self.file = os.path.join(folder, "ca.crt")
-        self.run("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", self.days, "-subj", "/CN=compat")
+        self.run("req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", self.days, "-subj", "/CN=compat", "-addext", KEY_USAGE)
 
     def run(self, *words: str) -> None:
         """One command of openssl's, whose key and certificate are the authority's."""
