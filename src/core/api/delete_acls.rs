@@ -14,7 +14,9 @@ use kafka_protocol::protocol::StrBytes;
 use crate::api::{WriteRequest, check_element_count, message};
 use crate::base::ids::Uuid;
 use crate::base::refusal::{self, Refusal};
+use crate::image::Image;
 use crate::records::{AccessControlEntryRecord, Record, RemoveAccessControlEntryRecord};
+use crate::rules::access::acls::filter_index::FilterIndex;
 use crate::rules::access::acls::{self, AclFilter};
 use crate::rules::{Decision, DecisionContext, RECORDS_PER_DECISION_MAX};
 
@@ -22,18 +24,17 @@ impl WriteRequest for DeleteAclsRequest {
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<DeleteAclsResponse>, Refusal> {
         acls::check_authorizer(ctx.settings)?;
         check_element_count(self.filters.len())?;
-        let mut matches = MatchingAcls::default();
-        let mut results = Vec::with_capacity(self.filters.len());
-        for requested_filter in &self.filters {
-            let filter = acl_filter(requested_filter);
-            results.push(match filter.check() {
-                Ok(()) => matches.apply_filter(ctx, &filter)?,
-                Err(refusal) => error_result(&refusal),
-            });
-        }
+        let filters: Vec<_> = self.filters.iter().map(acl_filter).collect();
+        let mut search = AclSearch::new(&filters);
+        search.run(ctx.image)?;
+        let removed_ids: BTreeSet<Uuid> =
+            search.matches.iter().flatten().map(|entry| entry.id).collect();
+        let results = filters.iter().zip(search.matches).map(|(filter, entries)| {
+            filter.check().map_or_else(|refusal| error_result(&refusal), |()| result(&entries))
+        });
+        let response = DeleteAclsResponse::default().with_filter_results(results.collect());
         let records =
-            matches.removed_ids.into_iter().map(|id| RemoveAccessControlEntryRecord { id }.into());
-        let response = DeleteAclsResponse::default().with_filter_results(results);
+            removed_ids.into_iter().map(|id| RemoveAccessControlEntryRecord { id }.into());
         Ok(Decision::write(records.collect::<Vec<Record>>(), response))
     }
 
@@ -55,53 +56,74 @@ fn acl_filter(filter: &DeleteAclsFilter) -> AclFilter<'_> {
     }
 }
 
-/// Most entries that the filters of one request may check in total. A single filter may check all existing
-/// entries, and so may many filters if there are few entries.
-const SCANNED_MAX: usize = 10_000_000;
+/// Most comparisons of a filter with an entry for one request.
+const COMPARISONS_MAX: usize = 20_000_000;
 
-/// The matches of all filters so far.
-#[derive(Default)]
-struct MatchingAcls {
-    scanned_count: usize,
+/// Finds the entries that match each valid filter.
+struct AclSearch<'a> {
+    filters: &'a [AclFilter<'a>],
+    /// The entries of each filter, in the order of resources.
+    matches: Vec<Vec<&'a AccessControlEntryRecord>>,
     /// Number of entries in the response. An entry counts once for each filter that matches it.
-    matched_count: usize,
-    removed_ids: BTreeSet<Uuid>,
+    match_count: usize,
+    comparison_count: usize,
 }
 
-impl MatchingAcls {
-    /// The entries that match a filter, which are then deleted. Above the limits, the whole request is
-    /// refused.
-    fn apply_filter(
+impl<'a> AclSearch<'a> {
+    fn new(filters: &'a [AclFilter<'a>]) -> Self {
+        let matches = vec![Vec::new(); filters.len()];
+        Self { filters, matches, match_count: 0, comparison_count: 0 }
+    }
+
+    /// Each filter looks up its entries, until that has cost as much as a pass over all. Then one pass serves the other filters.
+    /// Above the limits, the whole request is refused.
+    fn run(&mut self, image: &'a Image) -> Result<(), Refusal> {
+        let filters = self.filters.iter().copied().enumerate();
+        let mut filters = filters.filter(|(_, filter)| filter.check().is_ok()).peekable();
+        while self.comparison_count < image.acl_count()
+            && let Some((position, filter)) = filters.next()
+        {
+            filter.candidates(image).try_for_each(|entry| self.compare(position, entry))?;
+        }
+        if filters.peek().is_some() {
+            let index = FilterIndex::new(filters);
+            for entry in image.acls_from(i8::MIN, "") {
+                index.candidates(entry).try_for_each(|position| self.compare(position, entry))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn compare(
         &mut self,
-        ctx: &DecisionContext<'_>,
-        filter: &AclFilter<'_>,
-    ) -> Result<DeleteAclsFilterResult, Refusal> {
-        if self.scanned_count > SCANNED_MAX {
+        position: usize,
+        entry: &'a AccessControlEntryRecord,
+    ) -> Result<(), Refusal> {
+        if self.comparison_count == COMPARISONS_MAX {
             return Err(Refusal::new(
                 ResponseError::PolicyViolation,
                 "The filters would examine too many ACLs. Specify the resource type, its name and \
                  the principal, or send fewer filters at once.",
             ));
         }
-        let mut matching_acls = Vec::new();
-        for entry in filter.candidates(ctx.image) {
-            self.scanned_count += 1;
-            if !filter.matches(entry) {
-                continue;
-            }
-            if self.matched_count == RECORDS_PER_DECISION_MAX {
+        self.comparison_count += 1;
+        if self.filters[position].matches(entry) {
+            if self.match_count == RECORDS_PER_DECISION_MAX {
                 return Err(refusal::invalid_request(format!(
                     "Cannot remove more than {RECORDS_PER_DECISION_MAX} acls in a single delete operation."
                 )));
             }
-            self.matched_count += 1;
-            self.removed_ids.insert(entry.id);
-            matching_acls.push(matching_acl(entry));
+            self.match_count += 1;
+            self.matches[position].push(entry);
         }
-        Ok(DeleteAclsFilterResult::default()
-            .with_error_message(None)
-            .with_matching_acls(matching_acls))
+        Ok(())
     }
+}
+
+fn result(entries: &[&AccessControlEntryRecord]) -> DeleteAclsFilterResult {
+    DeleteAclsFilterResult::default()
+        .with_error_message(None)
+        .with_matching_acls(entries.iter().copied().map(matching_acl).collect())
 }
 
 fn matching_acl(entry: &AccessControlEntryRecord) -> DeleteAclsMatchingAcl {
@@ -226,23 +248,83 @@ mod tests {
         assert_eq!(fixture.image.acl_count(), 0);
     }
 
+    /// The ids that each filter matches, and the number of comparisons.
+    fn search(image: &Image, filters: &[DeleteAclsFilter]) -> (Vec<Vec<Uuid>>, usize) {
+        let filters: Vec<_> = filters.iter().map(acl_filter).collect();
+        let mut search = AclSearch::new(&filters);
+        search.run(image).unwrap();
+        let ids = search.matches.iter().map(|entries| entries.iter().map(|it| it.id).collect());
+        (ids.collect(), search.comparison_count)
+    }
+
     #[test]
     fn named_filter_scans_only_its_resource() {
-        let fixture = cluster_fixture();
-        let scan_count = |initial_count: usize, requested_filter: &DeleteAclsFilter| {
-            let mut matches =
-                MatchingAcls { scanned_count: initial_count, ..MatchingAcls::default() };
-            let outcome =
-                matches.apply_filter(&fixture.decision_context(3), &acl_filter(requested_filter));
-            outcome.map(|_| matches.scanned_count - initial_count).map_err(|refusal| refusal.code)
-        };
+        let image = cluster_fixture().image;
         let topic = match_all_filter()
             .with_resource_type_filter(2)
             .with_resource_name_filter(Some("a".into()));
-        assert_eq!(scan_count(0, &match_all_filter()), Ok(4));
-        assert_eq!(scan_count(0, &topic), Ok(2));
-        assert_eq!(scan_count(SCANNED_MAX, &match_all_filter()), Ok(4));
-        assert_eq!(scan_count(SCANNED_MAX + 1, &topic), Err(ResponseError::PolicyViolation));
+        assert_eq!(search(&image, &[match_all_filter()]).1, 4);
+        assert_eq!(search(&image, &[topic]).1, 2);
+    }
+
+    #[test]
+    fn too_many_comparisons_are_rejected() {
+        let (image, filter) = (cluster_fixture().image, match_all_filter());
+        let filters = [acl_filter(&filter)];
+        let outcome = |comparison_count| {
+            let mut search = AclSearch { comparison_count, ..AclSearch::new(&filters) };
+            search.run(&image).map_err(|refusal| refusal.code)
+        };
+        assert_eq!(outcome(COMPARISONS_MAX - 4), Ok(()));
+        assert_eq!(outcome(COMPARISONS_MAX - 3), Err(ResponseError::PolicyViolation));
+    }
+
+    #[test]
+    fn filters_for_many_users_share_one_pass() {
+        let mut fixture = cluster_fixture();
+        let entry = |id: u128| acl_record(id, 3, &format!("t{id}"), &format!("User:{id}"));
+        fixture.write_records((100..1_096).map(entry));
+        let by_user =
+            |id| match_all_filter().with_principal_filter(Some(entry(id).principal.into()));
+        let (ids, comparison_count) =
+            search(&fixture.image, &Vec::from_iter((100..600).map(by_user)));
+        assert_eq!(ids, Vec::from_iter((100..600).map(|id| [entry(id).id])));
+        assert_eq!(comparison_count, 1_000 + 499);
+    }
+
+    #[test]
+    fn filters_of_all_kinds_match_the_same_in_one_pass() {
+        let mut fixture = TestCluster::new();
+        fixture.write_records((0..64).map(|id: usize| AccessControlEntryRecord {
+            resource_type: [2, 3][id % 2],
+            host: ["*", "h"][id / 2 % 2].to_owned(),
+            ..acl_record(
+                id as u128 + 1,
+                [3, 4][id / 4 % 2],
+                ["*", "a", "ab", "b"][id / 8 % 4],
+                ["User:*", "User:x"][id / 32],
+            )
+        }));
+        let text = |text: Option<&'static str>| text.map(StrBytes::from_static_str);
+        let filter = |number: usize| {
+            let names = [None, Some("*"), Some("a"), Some("ab"), Some("abc")];
+            match_all_filter()
+                .with_resource_type_filter([1, 3][number % 2])
+                .with_pattern_type_filter([1, 2, 3, 4][number / 2 % 4])
+                .with_resource_name_filter(text(names[number / 8 % 5]))
+                .with_principal_filter(text(
+                    [None, Some("User:*"), Some("User:x")][number / 40 % 3],
+                ))
+                .with_host_filter(text([None, Some("*"), Some("h")][number / 120 % 3]))
+                .with_operation([1, 3, 4][number / 360])
+        };
+        // The first filter compares all entries, so all others are in the pass.
+        let filters = Vec::from_iter((0..1_080).map(filter));
+        for (filter, ids) in filters.iter().zip(search(&fixture.image, &filters).0) {
+            let expected_ids =
+                Vec::from_iter(acl_filter(filter).find(&fixture.image).map(|it| it.id));
+            assert_eq!(ids, expected_ids, "{filter:?}");
+        }
     }
 
     #[test]
@@ -267,10 +349,9 @@ mod tests {
                 .with_resource_name_filter(Some("b".into()));
             let by_pattern = |pattern| by_name.clone().with_pattern_type_filter(pattern);
             for filter in [by_pattern(3), by_pattern(2), by_pattern(1), by_principal] {
-                let mut matches = MatchingAcls::default();
-                matches.apply_filter(&fixture.decision_context(3), &acl_filter(&filter)).unwrap();
-                assert_eq!(Vec::from_iter(matches.removed_ids), [entry.id]);
-                assert!(matches.scanned_count < 110, "{}: {filter:?}", matches.scanned_count);
+                let (ids, comparison_count) = search(&fixture.image, std::slice::from_ref(&filter));
+                assert_eq!(ids, [[entry.id]]);
+                assert!(comparison_count < 110, "{comparison_count}: {filter:?}");
             }
         }
     }

@@ -4,6 +4,7 @@
 //! Types and operations are Kafka's numbers, as in the record. An unknown number means UNKNOWN: an entry with
 //! it cannot be created, and it matches nothing.
 
+pub(crate) mod filter_index;
 pub mod host;
 
 use std::cmp::Ordering;
