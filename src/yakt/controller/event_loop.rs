@@ -62,6 +62,8 @@ pub struct ControllerLoop {
     voter_changes: VoterChangeOrigins,
     /// Whether `QuorumController` was notified of diverged brokers.
     has_reported_divergence: bool,
+    /// Whether the last decisions have used up [`STEP_MS_MAX`], and no other task has run since.
+    has_taken_long_step: bool,
     loop_metrics: ControllerMetrics,
     operator_log: OperatorLog,
     policy_log: PolicyLog,
@@ -113,6 +115,7 @@ impl ControllerLoop {
                 observers: Arc::default(),
                 voter_changes: VoterChangeOrigins::default(),
                 has_reported_divergence: false,
+                has_taken_long_step: false,
                 loop_metrics,
                 operator_log: OperatorLog::default(),
                 policy_log: PolicyLog::default(),
@@ -170,6 +173,10 @@ impl ControllerLoop {
         let mut from_clients = Vec::new();
         let mut fetches = Vec::new();
         loop {
+            // The yield before the next decision is not enough: tokio may resume this task before those that it has woken.
+            if std::mem::take(&mut self.has_taken_long_step) {
+                tokio::task::yield_now().await;
+            }
             let deadline = if self.controller.busy() {
                 Some(self.clock.ticks())
             } else {
@@ -304,6 +311,7 @@ impl ControllerLoop {
         self.correct_log_time(now);
         let is_time_up = || self.clock.ticks().ms_since(now.ticks) >= STEP_MS_MAX;
         let effects = self.controller.step_requests(&mut self.undecided_requests, now, is_time_up);
+        self.has_taken_long_step = is_time_up();
         self.carry_out(effects, None, now);
         self.linger.note_records(end_offset(&self.controller) - first_offset, now.ticks);
     }

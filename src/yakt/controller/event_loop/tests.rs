@@ -96,8 +96,7 @@ async fn decided_groups(duration_ms: i64) -> Vec<Vec<usize>> {
 #[tokio::test]
 async fn other_tasks_and_brokers_pass_slow_requests() {
     let groups = decided_groups(STEP_MS_MAX).await;
-    // Two tasks that yield can change places, so the loop can run twice in a row.
-    assert!(groups.iter().all(|group| group.len() <= 2), "{groups:?}");
+    assert!(groups.iter().all(|group| group.len() == 1), "{groups:?}");
     let mut order = groups.concat();
     let position = order.iter().position(|number| *number == BROKER_REQUEST).unwrap();
     assert!(position <= 3, "{order:?}");
