@@ -32,7 +32,7 @@ use tokio::time::{sleep, timeout};
 
 use super::auth::authorization::ConnectionInfo;
 use super::connection_activity::ConnectionActivity;
-use super::held_responses::{HeldResponse, respond_with_memory};
+use super::held_responses::{HeldPiece, HeldResponse, respond_with_memory};
 use super::open_connections::{OpenConnections, SHORT_CONNECTIONS_MAX, ShortConnection};
 use super::paced_body::{PacedBody, UnsentBytes};
 use super::unread_body::UnreadBody;
@@ -202,7 +202,8 @@ async fn serve_connection(
                     .headers_mut()
                     .insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
-            reservation.iter().for_each(|reservation| held_response.begin(reservation));
+            let piece = response.extensions_mut().remove().map(|HeldPiece(memory)| memory);
+            reservation.iter().chain(&piece).for_each(|memory| held_response.begin(memory));
             Ok::<_, Infallible>(response.map(|body| PacedBody {
                 body,
                 unsent_bytes,

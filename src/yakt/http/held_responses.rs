@@ -31,6 +31,10 @@ const WAITING_ROUTES: [&str; 2] = ["/v1/deltas", "/v1/watch"];
 #[derive(Clone, Copy)]
 pub(super) struct HeldBytes(pub(super) usize);
 
+/// The extension of a stream that begins with one large piece, which has this memory until it is sent.
+#[derive(Clone)]
+pub(super) struct HeldPiece(pub(super) Reservation);
+
 /// The extension of a response to another method than GET that has changed nothing, so that a refusal can replace it.
 #[derive(Clone, Copy)]
 pub(super) struct HasNoEffect;
@@ -54,8 +58,7 @@ pub(super) fn respond_with_memory(
             if bytes <= SMALL_RESPONSE_BYTES_MAX {
                 return (response, None);
             }
-            let memory = ResponseMemory::of_process();
-            let reservation = memory.try_reserve(bytes);
+            let reservation = ResponseMemory::of_process().try_reserve(bytes);
             let may_wait =
                 repetition.is_some() || response.extensions().get::<HasNoEffect>().is_some();
             if reservation.is_some() || !may_wait {
@@ -64,18 +67,27 @@ pub(super) fn respond_with_memory(
             drop(response);
             Box::pin(async move {
                 if let Some((router, parts)) = repetition.map(|repetition| *repetition)
-                    && let Ok(reservation) = timeout(MEMORY_WAIT_MAX, memory.reserve(bytes)).await
+                    && let Ok(reservation) = wait_for_memory(bytes).await
                 {
                     let Ok(response) = router.call(Request::from_parts(parts, Body::empty())).await;
                     return (response, Some(reservation));
                 }
-                let text =
-                    "Other clients have not read their large responses yet. Try again later.";
-                (HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text).into_response(), None)
+                (no_memory_error().into_response(), None)
             })
             .await
         },
     )
+}
+
+/// Waits for the memory of a response, or of a [`HeldPiece`].
+pub(super) async fn wait_for_memory(bytes: usize) -> Result<Reservation, HttpError> {
+    let reservation = ResponseMemory::of_process().reserve(bytes);
+    timeout(MEMORY_WAIT_MAX, reservation).await.map_err(|_| no_memory_error())
+}
+
+fn no_memory_error() -> HttpError {
+    let text = "Other clients have not read their large responses yet. Try again later.";
+    HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text)
 }
 
 /// The large response that a connection sends, and how fast its client reads it.

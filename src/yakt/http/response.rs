@@ -104,6 +104,13 @@ pub(super) struct BodyStream {
 }
 
 impl BodyStream {
+    /// Sends a piece before the rest of the body, without a copy.
+    pub(super) async fn send(&self, piece: Bytes) {
+        // Both fail if the client has gone. Nothing is made ahead while the piece waits.
+        let _ = self.sender.send(piece).await;
+        let _ = self.sender.reserve().await;
+    }
+
     /// Writes the whole body, with commas between the elements. They are created as the client reads. `None` stands for
     /// an element that is left out, so that a long series of these does not block the thread.
     pub(super) async fn write<T>(

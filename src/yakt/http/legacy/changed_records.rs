@@ -1,15 +1,18 @@
 //! Changes for `broker_mgmt` and `client_mgmt` of the original YAKt endpoints, as records by key.
 
 use std::collections::BTreeMap;
+use std::mem;
 use std::sync::Arc;
 
 use axum::extract::{Extension, State};
 use axum::response::Response;
+use bytes::Bytes;
 use futures::future::Either;
 
 use crate::http::HttpContext;
 use crate::http::auth::reader_rights::{ChangeReader, ReaderRights};
 use crate::http::extractors::{JsonObject, LenientFields, require_field};
+use crate::http::held_responses::{HeldPiece, wait_for_memory};
 use crate::http::legacy::record_json::{self, KeyedRecordJson};
 use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::query_warnings::QueryWarnings;
@@ -23,6 +26,7 @@ use crate::http::v1::deltas::poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
 use crate::http::v1::deltas::{
     DeltaCursor, Since, cursor_from_offset, cursor_from_time, write_json,
 };
+use crate::system::response_memory::{ResponseMemory, SMALL_RESPONSE_BYTES_MAX};
 use yakt_core::base::ids::Millis;
 use yakt_core::image::{ChangedObject, DeletedObject, Image, ObjectChange, ObjectKinds};
 
@@ -140,23 +144,44 @@ pub(crate) async fn changed_records_by_key(
                 ObjectKinds::ACL,
                 SHORT_SEARCH_MAX,
             ));
-    let search = move || {
-        let start_position = start_position.for_reader(&image, &rights);
-        let entries = sorted_records(&image, &rights, start_position, small_kinds, is_selected);
-        (entries, start_position, image, rights)
+    let search = |image: Image, rights: ReaderRights| {
+        scheduler.run_search(is_short, move || {
+            let start_position = start_position.for_reader(&image, &rights);
+            let entries = sorted_records(&image, &rights, start_position, small_kinds, is_selected);
+            (entries, start_position, image, rights)
+        })
     };
-    let (sorted_entries, start_position, image, rights) =
-        scheduler.run_search(is_short, search).await?;
+    let (mut sorted_entries, start_position, mut image, mut rights) = search(image, rights).await?;
+    let mut held_piece = None;
+    if is_large(&sorted_entries) {
+        let bytes = sorted_entries.len();
+        let memory = match ResponseMemory::of_process().try_reserve(bytes) {
+            Some(memory) => memory,
+            None => {
+                drop(sorted_entries);
+                let memory = wait_for_memory(bytes).await?;
+                (sorted_entries, _, image, rights) = search(image, rights).await?;
+                memory
+            }
+        };
+        sorted_entries = memory.hold(sorted_entries);
+        held_piece = Some(HeldPiece(memory));
+    }
     let stamp = end_stamp(&image);
     let cache = scheduler.records_cache();
     let write = async move |body| {
         write_records_by_key(&cache, &image, &rights, start_position, sorted_entries, body).await
     };
-    Ok(scheduler.throttle_response_body(response::stream_json(
-        start_position.is_full_state,
-        stamp,
-        write,
-    )))
+    let mut response = response::stream_json(start_position.is_full_state, stamp, write);
+    if let Some(held_piece) = held_piece {
+        response.extensions_mut().insert(held_piece);
+    }
+    Ok(scheduler.throttle_response_body(response))
+}
+
+/// Whether these records count towards the memory of responses.
+fn is_large(sorted_entries: &Bytes) -> bool {
+    sorted_entries.len() > SMALL_RESPONSE_BYTES_MAX
 }
 
 /// Whether an object of these kinds changed more than [`LAG_MAX_MS`] after the caller's time.
@@ -191,7 +216,7 @@ fn sorted_records(
     start_position: Since,
     small_kinds: ObjectKinds,
     is_selected: fn(&str) -> bool,
-) -> Vec<u8> {
+) -> Bytes {
     // Of an object that was deleted several times, the last deletion counts. One that exists again is left
     // out.
     let deletions = start_position
@@ -215,7 +240,8 @@ fn sorted_records(
         }
         write_entry(record, &mut entries);
     }
-    entries
+    entries.shrink_to_fit();
+    entries.into()
 }
 
 /// Writes the response: the sorted records, then the kinds with up to millions of objects as they are found.
@@ -224,23 +250,29 @@ async fn write_records_by_key(
     image: &Image,
     rights: &ReaderRights,
     since: Since,
-    sorted_entries: Vec<u8>,
+    sorted_entries: Bytes,
     body: BodyStream,
 ) {
+    let mut sorted_entries = (!sorted_entries.is_empty()).then_some(sorted_entries);
+    let mut prefix = Bytes::from_static(b"{");
+    // A copy would not keep their reservation. The empty element that remains gets the comma behind them.
+    if let Some(entries) = sorted_entries.as_mut().filter(|entries| is_large(entries)) {
+        body.send(mem::take(&mut prefix)).await;
+        body.send(mem::take(entries)).await;
+    }
     let changes = image.changed_since(since.after_offset, large_object_kinds());
-    let sorted_entries = (!sorted_entries.is_empty()).then_some(sorted_entries);
     let mut is_visible = rights.object_filter();
     let changes = changes.map(move |change| is_visible(&change).then_some(Either::Right(change)));
     let entries =
         sorted_entries.into_iter().map(|entries| Some(Either::Left(entries))).chain(changes);
-    let write = |entry: Either<Vec<u8>, ObjectChange<'_>>, chunk: &mut Vec<u8>| match entry {
-        Either::Left(entries) => chunk.extend(entries),
+    let write = |entry: Either<Bytes, ObjectChange<'_>>, chunk: &mut Vec<u8>| match entry {
+        Either::Left(entries) => chunk.extend_from_slice(&entries),
         Either::Right(change) => cache.write(image, &change, chunk, |chunk| {
             let record = record_json::change_records(image, &change).into_iter().next();
             write_entry(record.expect("a topic or a partition has one record"), chunk);
         }),
     };
-    body.write(b"{", entries, write, b"}").await;
+    body.write(&prefix, entries, write, b"}").await;
 }
 
 fn write_entry((key, record): KeyedRecordJson, output: &mut Vec<u8>) {

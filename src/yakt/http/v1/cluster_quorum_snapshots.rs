@@ -10,6 +10,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::Serialize;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use utoipa::ToSchema;
 
 use super::dry_run::DryRun;
@@ -32,9 +33,11 @@ use yakt_core::base::locks::lock;
 use yakt_core::base::refusal;
 use yakt_core::observations::observer_report::ObserverReport;
 
-/// Bytes of a snapshot to read at a time. Each download holds that much while its client reads.
-const CHUNK_BYTES: usize = 256 << 10;
-/// Most reads for downloads at a time. A chunk counts against the memory of responses only when its connection has it.
+/// Bytes of a snapshot to read at a time. A download holds that much while its client reads.
+const LARGE_CHUNK_BYTES: usize = 256 << 10;
+/// Most downloads with such chunks at a time. The others have chunks of [`response::CHUNK_BYTES`], so that none has to wait.
+const LARGE_CHUNKS_MAX: usize = 128;
+/// Most reads for downloads at a time.
 const RUNNING_READS_MAX: usize = 8;
 
 /// The quorum.
@@ -356,8 +359,9 @@ pub(crate) async fn download_snapshot(
         (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{file_name}\"")),
     ];
     let stamp = snapshot_end_stamp(&snapshot).await?;
-    let mut response =
-        (StatusCode::OK, headers, Body::from_stream(stream_chunks(snapshot))).into_response();
+    static LARGE_CHUNKS: Semaphore = Semaphore::const_new(LARGE_CHUNKS_MAX);
+    let body = Body::from_stream(stream_chunks(snapshot, &LARGE_CHUNKS));
+    let mut response = (StatusCode::OK, headers, body).into_response();
     response::set_state_headers(response.headers_mut(), stamp);
     Ok(response)
 }
@@ -380,7 +384,7 @@ async fn snapshot_end_stamp(snapshot: &Arc<Snapshot>) -> Result<Stamp, HttpError
 async fn read_in_turn<T: Send + 'static>(
     read: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, tokio::task::JoinError> {
-    static READS: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(RUNNING_READS_MAX);
+    static READS: Semaphore = Semaphore::const_new(RUNNING_READS_MAX);
     let _permit = READS.acquire().await;
     spawn_blocking(read).await
 }
@@ -390,15 +394,48 @@ fn find_snapshot(state: &PublishedState, id: SnapshotId) -> Option<&Arc<Snapshot
 }
 
 /// The file in chunks. Each is read on a blocking thread after the previous one was taken.
-fn stream_chunks(snapshot: Arc<Snapshot>) -> impl futures::Stream<Item = io::Result<Bytes>> {
-    futures::stream::try_unfold((snapshot, 0), async |(snapshot, position)| {
+fn stream_chunks(
+    snapshot: Arc<Snapshot>,
+    large_chunks: &'static Semaphore,
+) -> impl futures::Stream<Item = io::Result<Bytes>> {
+    let start = (snapshot, 0, None::<SemaphorePermit<'static>>);
+    futures::stream::try_unfold(start, move |(snapshot, position, permit)| async move {
+        let permit = permit.or_else(|| large_chunks.try_acquire().ok());
+        let chunk_bytes = if permit.is_some() { LARGE_CHUNK_BYTES } else { response::CHUNK_BYTES };
         let read_task = read_in_turn(move || {
-            let chunk = snapshot.read_at(position, CHUNK_BYTES);
+            let chunk = snapshot.read_at(position, chunk_bytes);
             (snapshot, chunk)
         });
         let (snapshot, chunk) = read_task.await.map_err(io::Error::other)?;
         let chunk = chunk?;
         let next_position = position + chunk.len() as u64;
-        Ok((!chunk.is_empty()).then_some((chunk, (snapshot, next_position))))
+        Ok((!chunk.is_empty()).then_some((chunk, (snapshot, next_position, permit))))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::TryStreamExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn download_has_small_chunks_until_it_gets_a_place_for_large_ones() {
+        static LARGE_CHUNKS: Semaphore = Semaphore::const_new(1);
+        let (directory, id) =
+            (tempfile::tempdir().unwrap(), SnapshotId { end_offset: 1, epoch: 1 });
+        let file = Vec::from_iter((0..251).cycle().take(2 * LARGE_CHUNK_BYTES));
+        std::fs::write(directory.path().join(id.file_name()), &file).unwrap();
+        let snapshot = Arc::new(Snapshot::open(directory.path(), id).unwrap());
+        let [mut first, mut second] =
+            [(); 2].map(|()| Box::pin(stream_chunks(Arc::clone(&snapshot), &LARGE_CHUNKS)));
+        assert_eq!(first.try_next().await.unwrap().unwrap().len(), LARGE_CHUNK_BYTES);
+        let mut chunks = vec![second.try_next().await.unwrap().unwrap()];
+        drop(first);
+        chunks.extend(second.try_collect::<Vec<_>>().await.unwrap());
+        let small = response::CHUNK_BYTES;
+        let lengths = Vec::from_iter(chunks.iter().map(Bytes::len));
+        assert_eq!(lengths, [small, LARGE_CHUNK_BYTES, LARGE_CHUNK_BYTES - small]);
+        assert_eq!(chunks.concat(), file);
+    }
 }

@@ -7,6 +7,7 @@ use std::thread;
 use futures::StreamExt;
 
 use super::*;
+use crate::http::held_responses::HeldPiece;
 use crate::http::legacy::changed_records::changed_records_by_key;
 use yakt_core::base::ids::ConfigResource;
 use yakt_core::image::visit_counter::measure_visits;
@@ -211,11 +212,15 @@ async fn keyed_records_stream_in_chunks_without_duplicates() {
         ObjectKinds::BROKER,
         |_| true,
     );
-    let response = response.await.expect("an answer");
+    let mut response = response.await.expect("an answer");
+    let HeldPiece(memory) = response.extensions_mut().remove().expect("the deletions are large");
     let chunks = response.into_body().into_data_stream();
-    let chunks: Vec<_> = chunks.map(|chunk| chunk.expect("a piece")).collect().await;
-    assert!(chunks.len() > 1);
+    let mut chunks: Vec<_> = chunks.map(|chunk| chunk.expect("a piece")).collect().await;
     let text = String::from_utf8(chunks.concat()).expect("text");
+    let deletions = chunks.swap_remove(1);
+    assert!(memory.is_shared());
+    drop(deletions);
+    assert!(!memory.is_shared());
     let map: serde_json::Value = serde_json::from_str(&text).expect("JSON");
     assert_eq!(map.as_object().map(serde_json::Map::len), Some(1 + 1_000));
     for (key, deleted) in
