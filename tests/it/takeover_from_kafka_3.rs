@@ -101,6 +101,16 @@ fn finalized_zookeeper_cluster_migrates_with_warning() {
 }
 
 #[test]
+fn migration_in_place_warns_of_acls_without_an_authorizer() {
+    let root = temp_directory();
+    let id = prepare_directories(root.path(), "zk-finalized");
+    let args = ["migrate-in-place", "in-place.properties", "--cluster-id", &id, "--to", "yakt"];
+    let stdout = successful_stdout(yakt_command(root.path(), &args).output().unwrap());
+    assert!(stdout.contains("Warning: the cluster has 7 ACLs, and this node would"), "{stdout}");
+    assert!(stdout.contains("This controller is migrated to YAKt"), "{stdout}");
+}
+
+#[test]
 fn follow_flag_rejects_controller_older_than_kafka_3_9() {
     let root = temp_directory();
     prepare_directories(root.path(), "kraft-3.8");
