@@ -67,7 +67,8 @@ pub struct KafkaListeners {
     addresses: Vec<SocketAddr>,
     /// The tasks that accept connections, close idle ones and refresh the quotas.
     tasks: Vec<JoinHandle<()>>,
-    _threads: [WorkerThreads; 2],
+    /// The threads for logins and for clients, unless the caller has provided them.
+    _threads: Option<[WorkerThreads; 2]>,
 }
 
 impl KafkaListeners {
@@ -78,15 +79,32 @@ impl KafkaListeners {
         dispatcher: Dispatcher,
     ) -> anyhow::Result<Self> {
         let thread_count = Handle::current().metrics().num_workers();
-        let login_threads = WorkerThreads::start("kafka-logins", thread_count)?;
-        let client_threads = WorkerThreads::start("kafka-clients", thread_count)?;
-        let threads = Arc::new(ConnectionThreads::new(
-            login_threads.handle().clone(),
-            client_threads.handle().clone(),
-        ));
+        let logins = WorkerThreads::start("kafka-logins", thread_count)?;
+        let clients = WorkerThreads::start("kafka-clients", thread_count)?;
+        let mut listeners = Self::start_on(
+            logins.handle(),
+            clients.handle(),
+            bound_listeners,
+            class_limits,
+            dispatcher,
+        )?;
+        listeners._threads = Some([logins, clients]);
+        Ok(listeners)
+    }
+
+    /// Works like `start`, but on the threads of these runtimes.
+    pub fn start_on(
+        login_threads: &Handle,
+        client_threads: &Handle,
+        bound_listeners: Vec<BoundListener>,
+        class_limits: ConnectionLimits,
+        dispatcher: Dispatcher,
+    ) -> anyhow::Result<Self> {
+        let threads =
+            Arc::new(ConnectionThreads::new(login_threads.clone(), client_threads.clone()));
         let listen = |BoundListener { name, port }| {
             // A socket belongs to the runtime that serves it.
-            let _runtime = login_threads.handle().enter();
+            let _runtime = login_threads.enter();
             Ok(Listener { name: name.into(), socket: port.listen()? })
         };
         let listeners: Vec<Listener> =
@@ -107,7 +125,7 @@ impl KafkaListeners {
             let registry = Arc::clone(&registry);
             let dispatcher = Arc::clone(&dispatcher);
             tasks.push(spawn_on(
-                login_threads.handle(),
+                login_threads,
                 accept_connections(
                     listener,
                     registry,
@@ -117,12 +135,7 @@ impl KafkaListeners {
                 ),
             ));
         }
-        Ok(Self {
-            registry,
-            addresses: addresses?,
-            tasks,
-            _threads: [login_threads, client_threads],
-        })
+        Ok(Self { registry, addresses: addresses?, tasks, _threads: None })
     }
 
     /// The bound addresses, in the order of the configuration.

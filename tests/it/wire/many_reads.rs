@@ -7,7 +7,6 @@ use kafka_protocol::messages::{DeleteTopicsRequest, EnvelopeRequest, MetadataReq
 use kafka_protocol::protocol::Encodable;
 use yakt_core::base::ids::ApiKey;
 use yakt_core::base::metrics::CloseReason;
-use yakt_core::settings::Settings;
 
 use super::envelopes::ALICE;
 use super::pipelining::sample_body;
@@ -50,7 +49,7 @@ async fn reads_before(server: &Server, api: ApiKey, reads: &[u8], other_request:
 }
 
 async fn start_server(partition_count: usize) -> Server {
-    Server::with_state(Settings::default(), state_with_partitions(partition_count)).await
+    Server::on_thread_of_test(state_with_partitions(partition_count)).await
 }
 
 /// The sizes are just below the limit of each line of reads, and above the last one.

@@ -12,6 +12,7 @@ use kafka_protocol::messages::{
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot, watch};
 use yakt::internals::controller::forwarded_request_codec::CALL_KEY;
 use yakt::internals::controller::large_reads::SMALL_READ_ITEMS_MAX;
@@ -59,6 +60,14 @@ pub(super) struct Server {
     pub(super) metrics: Arc<Metrics>,
 }
 
+/// How a server differs from the ordinary one of the tests.
+#[derive(Default)]
+struct ServerOptions {
+    has_real_fetch_server: bool,
+    big_request_bytes_max: Option<usize>,
+    is_on_thread_of_test: bool,
+}
+
 impl Server {
     /// A node that leads a quorum of one, with an empty image.
     pub(super) async fn start_leader() -> Self {
@@ -72,23 +81,31 @@ impl Server {
         let (id, directory_id) = (BrokerId(3000), Uuid::from_u128(3000));
         published_state.quorum.voters =
             vec![Voter { id, directory_id, endpoints: vec![endpoint] }].into();
-        Self::start(Settings::default(), published_state, true, BIG_BYTES_MAX).await
+        let options = ServerOptions { has_real_fetch_server: true, ..ServerOptions::default() };
+        Self::start(Settings::default(), published_state, options).await
     }
 
     /// The same, and big requests together may take so many bytes.
     pub(super) async fn with_memory_budget(bytes: usize) -> Self {
-        Self::start(Settings::default(), state_with_leader(3000), false, bytes).await
+        let options =
+            ServerOptions { big_request_bytes_max: Some(bytes), ..ServerOptions::default() };
+        Self::start(Settings::default(), state_with_leader(3000), options).await
     }
 
     pub(super) async fn with_state(settings: Settings, published_state: PublishedState) -> Self {
-        Self::start(settings, published_state, false, BIG_BYTES_MAX).await
+        Self::start(settings, published_state, ServerOptions::default()).await
+    }
+
+    /// A server whose connections run only while the test waits, so that the order of its responses does not depend on time.
+    pub(super) async fn on_thread_of_test(published_state: PublishedState) -> Self {
+        let options = ServerOptions { is_on_thread_of_test: true, ..ServerOptions::default() };
+        Self::start(Settings::default(), published_state, options).await
     }
 
     async fn start(
         settings: Settings,
         published_state: PublishedState,
-        real_fetch_server: bool,
-        budget: usize,
+        options: ServerOptions,
     ) -> Self {
         let max_connections = settings.max_connections as usize;
         let security = ConnectionSecurity::load(&settings).unwrap();
@@ -123,7 +140,11 @@ impl Server {
             observations: Arc::default(),
             published: state_receiver,
             leader,
-            feed: if real_fetch_server { Arc::new(fetch_server) } else { fakes.clone() },
+            feed: if options.has_real_fetch_server {
+                Arc::new(fetch_server)
+            } else {
+                fakes.clone()
+            },
             peers: fakes.clone(),
             settings,
             clock,
@@ -132,13 +153,18 @@ impl Server {
         let endpoint =
             Endpoint { name: "CONTROLLER".to_owned(), host: "127.0.0.1".to_owned(), port: 0 };
         let dispatcher = Dispatcher {
-            budget: MemoryBudget::of(budget),
+            budget: MemoryBudget::of(options.big_request_bytes_max.unwrap_or(BIG_BYTES_MAX)),
             ..Dispatcher::new(context, security, None)
         };
         let large_read_permits = Arc::clone(&dispatcher.reads.aside);
         let limits = ConnectionLimits::allowed(max_connections);
         let bound_listeners = wire::bind(&[endpoint]).await.unwrap();
-        let wire = KafkaListeners::start(bound_listeners, limits, dispatcher).unwrap();
+        let wire = if options.is_on_thread_of_test {
+            let thread = Handle::current();
+            KafkaListeners::start_on(&thread, &thread, bound_listeners, limits, dispatcher).unwrap()
+        } else {
+            KafkaListeners::start(bound_listeners, limits, dispatcher).unwrap()
+        };
         let address = wire.addresses()[0];
         Self { listeners: wire, address, large_read_permits, state_sender: sender, fakes, metrics }
     }
