@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use tokio::runtime::Handle;
 use tokio::task::{JoinHandle, yield_now};
 
@@ -116,10 +117,13 @@ impl KafkaListeners {
         let mut tasks = vec![spawn(close_idle_connections(Arc::clone(&registry), idle_ms))];
         let names = listeners.iter().map(|listener| Arc::clone(&listener.name));
         let quotas = QuotaEnforcer::new(Arc::clone(&registry), names);
-        tasks.push(spawn(connection_quotas::refresh_quotas(
+        let mut refresh = Box::pin(connection_quotas::refresh_quotas(
             dispatcher.context.clone(),
             Arc::clone(&quotas),
-        )));
+        ));
+        // Other threads accept connections at once, so its first round cannot wait for its task.
+        (&mut refresh).now_or_never();
+        tasks.push(spawn(refresh));
         let dispatcher = Arc::new(dispatcher);
         for listener in listeners {
             let registry = Arc::clone(&registry);

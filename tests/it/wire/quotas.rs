@@ -1,6 +1,4 @@
 //! Tests that connection quotas apply to clients, and to neither controllers nor brokers.
-//!
-//! The tests have one thread, on which the quotas are read before the first connection is accepted.
 
 use std::time::Duration;
 
