@@ -48,7 +48,7 @@ use crate::rules::{Decision, DecisionContext};
 pub use add_remove_replicas::ChangeReplicas;
 pub use admit_diverged_broker::AdmitDivergedBroker;
 pub use change_moves::{MovesAction, MovesRequest};
-pub use change_policy::{CheckedRules, PolicyAction, PolicyRequest};
+pub use change_policy::{PolicyAction, PolicyRequest};
 pub use create_empty_topic::CreateEmptyTopic;
 pub use create_one_partition::CreateOnePartition;
 pub use dry_run::{DryRunRequest, DryRunResult};

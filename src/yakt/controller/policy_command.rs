@@ -7,9 +7,8 @@ use tokio::time::Instant;
 use super::large_reads::LargeReadQueue;
 use super::operation::{BROKERS_WAIT_MAX, Operation, OperationRun};
 use yakt_core::api::yakt_only::required_acls::ClusterPermissions;
-use yakt_core::api::yakt_only::{CheckedRules, PolicyRequest, YaktRequest};
+use yakt_core::api::yakt_only::{PolicyRequest, YaktRequest};
 use yakt_core::base::refusal::Refusal;
-use yakt_core::rules::ReadContext;
 use yakt_core::rules::policy::report::PolicyReport;
 
 static REPORT_QUEUE: LazyLock<LargeReadQueue> =
@@ -17,7 +16,7 @@ static REPORT_QUEUE: LazyLock<LargeReadQueue> =
 
 impl Operation for PolicyRequest {
     type Report = PolicyReport;
-    type Plan = Option<CheckedRules>;
+    type Plan = ();
     const REPORT_NAME: &'static str = "Policy";
     const OLDER_LEADER: &'static str = "rules and protection are not enforced while it leads";
 
@@ -34,28 +33,22 @@ impl Operation for PolicyRequest {
         self.listing.as_ref().is_some_and(|listing| listing.topic.is_none())
     }
 
-    async fn preview(run: &OperationRun<Self>) -> Result<(PolicyReport, Self::Plan), Refusal> {
+    async fn preview(run: &OperationRun<Self>) -> Result<(PolicyReport, ()), Refusal> {
         // A restore needs no report.
         let Some(listing) = run.operation.listing.clone() else { return Ok(Default::default()) };
         // Rules judge the defaults of the brokers, also in a dry run before the first rule is stored.
         run.wait_for_broker_files(Instant::now() + BROKERS_WAIT_MAX).await;
         // The report must know the topics that were just created.
         run.submit(YaktRequest::Nothing).await?;
-        let preview = move |request: &Self, view: &ReadContext<'_>| {
-            Ok((request.preview(view, &listing)?, request.check_rules()?))
-        };
-        run.read(&REPORT_QUEUE, preview).await?
+        let report = run.read(&REPORT_QUEUE, move |request, view| request.preview(view, &listing));
+        Ok((report.await??, ()))
     }
 
     async fn commit(
         run: &OperationRun<Self>,
         preview: PolicyReport,
-        rules: Self::Plan,
+        (): (),
     ) -> Result<PolicyReport, Refusal> {
-        match rules {
-            Some(rules) => run.decide(move |_, ctx| rules.decide(ctx)).await?,
-            None => drop(run.submit(YaktRequest::Policy(Self::clone(&run.operation))).await?),
-        }
-        Ok(preview)
+        run.submit(YaktRequest::Policy(Self::clone(&run.operation))).await.map(|_| preview)
     }
 }

@@ -104,40 +104,16 @@ impl PolicyRequest {
             PolicyAction::Unprotect(topics) => unprotect_topics(view, topics)?,
             PolicyAction::Restore(keys) => restore_policy(keys)?,
         };
-        change_records(view, changes)
-    }
-
-    /// The rules that this request stores, if it has a file.
-    pub fn check_rules(&self) -> Result<Option<CheckedRules>, Refusal> {
-        match &self.action {
-            PolicyAction::Replace(text) if !self.is_dry_run => {
-                Ok(Some(CheckedRules(parse_policy(text)?)))
-            }
-            _ => Ok(None),
-        }
-    }
-}
-
-/// The rules of a file without errors. The check compiles all their patterns, which would delay Raft in a decision.
-pub struct CheckedRules(PolicyEntries);
-
-impl CheckedRules {
-    /// Replaces all rules by these.
-    pub fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<()>, Refusal> {
-        Ok(Decision::write(change_records(ctx, replace_policy(ctx, self.0.clone()))?, ()))
+        let state = StoredState::of(view.image);
+        let records: Vec<_> =
+            changes.into_iter().filter_map(|(key, value)| state.change(&key, value)).collect();
+        check_record_count(&records)?;
+        Ok(records)
     }
 }
 
 /// The new values of keys; `None` deletes the key.
 type KeyChanges = BTreeMap<String, Option<String>>;
-
-fn change_records(view: &ReadContext<'_>, changes: KeyChanges) -> Result<Vec<Record>, Refusal> {
-    let state = StoredState::of(view.image);
-    let records: Vec<_> =
-        changes.into_iter().filter_map(|(key, value)| state.change(&key, value)).collect();
-    check_record_count(&records)?;
-    Ok(records)
-}
 
 /// An empty file is refused: it is more often the result of a failed command than the wish to delete all rules.
 fn parse_policy(text: &str) -> Result<PolicyEntries, Refusal> {

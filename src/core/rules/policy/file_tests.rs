@@ -20,7 +20,7 @@ fn parse_error_names_line_and_remedy() {
         ("a.topics=x)|(y", "it is not a valid regular expression"),
         ("a.topics=*", "it is not a valid regular expression"),
         ("a.topics=(?!x).*", "look-around"),
-        ("a.topics=((x{999}){999}){999}", "exceeds size limit"),
+        ("a.topics=((x{999}){999}){999}", "its compiled form exceeds 1048576 bytes"),
         ("a.topics=orders,payments", "no topic name contains ','"),
         ("a.topics=orders | payments", "no topic name contains ' '"),
         ("a.topics=\"orders\"", "no topic name contains '\"'"),

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use regex::bytes::{RegexBuilder, RegexSet, RegexSetBuilder, SetMatches};
+use regex::bytes::{RegexSet, RegexSetBuilder, SetMatches};
+use regex_automata::meta;
+use regex_automata::util::syntax;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -261,9 +263,13 @@ fn check_pattern(pattern: &str) -> Result<(), String> {
             ));
         }
     }
-    let result = RegexBuilder::new(pattern).unicode(false).size_limit(PATTERN_BYTES_MAX).build();
+    // `regex` has no switch for the full DFA, which it builds for each short expression in some 0.2 ms.
+    let limits = meta::Config::new().nfa_size_limit(Some(PATTERN_BYTES_MAX)).dfa(false).utf8_empty(false);
+    let bytes_syntax = syntax::Config::new().unicode(false).utf8(false);
+    let result = meta::Builder::new().configure(limits).syntax(bytes_syntax).build(pattern);
     result.map(drop).map_err(|error| {
-        let text = error.to_string();
+        let too_large = || format!("its compiled form exceeds {PATTERN_BYTES_MAX} bytes");
+        let text = error.syntax_error().map_or_else(too_large, ToString::to_string);
         let reason = text.lines().next_back().unwrap_or_default().trim_start_matches("error: ");
         format!("it is not a valid regular expression: {reason}")
     })
