@@ -264,7 +264,8 @@ fn check_pattern(pattern: &str) -> Result<(), String> {
         }
     }
     // `regex` has no switch for the full DFA, which it builds for each short expression in some 0.2 ms.
-    let limits = meta::Config::new().nfa_size_limit(Some(PATTERN_BYTES_MAX)).dfa(false).utf8_empty(false);
+    let limits =
+        meta::Config::new().nfa_size_limit(Some(PATTERN_BYTES_MAX)).dfa(false).utf8_empty(false);
     let bytes_syntax = syntax::Config::new().unicode(false).utf8(false);
     let result = meta::Builder::new().configure(limits).syntax(bytes_syntax).build(pattern);
     result.map(drop).map_err(|error| {
