@@ -13,6 +13,7 @@ use crate::security::{CertificateExpiry, ConnectionSecurity};
 use crate::system::environment::spawn_blocking;
 use yakt_core::base::ids::{BrokerId, ConfigResource, Millis};
 use yakt_core::base::locks::lock;
+use yakt_core::base::text::phrases::count_text;
 use yakt_core::base::time_and_random::Clock;
 use yakt_core::image::Image;
 use yakt_core::image::configs::ConfigurationImage;
@@ -106,11 +107,16 @@ fn dynamic_tls_config(image: &Image, node: BrokerId) -> BTreeMap<String, String>
 }
 
 pub(crate) fn expiry_warning(expiry: &CertificateExpiry<'_>, remaining_ms: Millis) -> String {
-    let listener = expiry.listener;
+    let (listener, has_expired) = (expiry.listener, remaining_ms <= 0);
+    let remaining_time = match usize::try_from(remaining_ms / DAY_MS) {
+        Ok(days @ 1..) => count_text(days, "day"),
+        _ => "less than a day".to_owned(),
+    };
     if let Some(authority) = &expiry.authority {
-        let state = match remaining_ms / DAY_MS {
-            _ if remaining_ms <= 0 => "has expired".to_owned(),
-            days => format!("expires in {days} days"),
+        let state = if has_expired {
+            "has expired".to_owned()
+        } else {
+            format!("expires in {remaining_time}")
         };
         return format!(
             "{authority}, the CA of the certificate of listener {listener}, {state}. Clients such as curl and librdkafka \
@@ -118,15 +124,10 @@ pub(crate) fn expiry_warning(expiry: &CertificateExpiry<'_>, remaining_ms: Milli
         );
     }
     let subject = format!("the certificate of listener {listener}");
-    match remaining_ms / DAY_MS {
-        _ if remaining_ms <= 0 => {
-            format!(
-                "{subject} has expired: clients that verify it cannot connect; replace its file"
-            )
-        }
-        days => {
-            format!("{subject} expires in {days} days: replace its file, no restart is needed")
-        }
+    if has_expired {
+        format!("{subject} has expired: clients that verify it cannot connect; replace its file")
+    } else {
+        format!("{subject} expires in {remaining_time}: replace its file, no restart is needed")
     }
 }
 
@@ -138,6 +139,8 @@ mod tests {
     fn expiry_warning_shows_remaining_days() {
         let mut expiry = CertificateExpiry { ends_at: 0, listener: "C", authority: None };
         assert!(expiry_warning(&expiry, 3 * DAY_MS + 1).contains("listener C expires in 3 days"));
+        assert!(expiry_warning(&expiry, DAY_MS).contains("expires in 1 day:"));
+        assert!(expiry_warning(&expiry, 1).contains("expires in less than a day:"));
         assert!(expiry_warning(&expiry, 0).contains("has expired"));
         expiry.authority = Some("CN=ca".to_owned());
         let expected = "CN=ca, the CA of the certificate of listener C, has expired.";
