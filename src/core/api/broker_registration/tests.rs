@@ -1,3 +1,5 @@
+//! Registrations of brokers, and their refusals.
+
 use super::*;
 use crate::base::ids::{DivergedBroker, Uuid};
 use crate::rules::DisconnectedBroker;

@@ -1,3 +1,5 @@
+//! Which entries are valid, and which ones a filter matches.
+
 use super::*;
 use crate::base::ids::Uuid;
 use crate::image::acls::LITERAL;
