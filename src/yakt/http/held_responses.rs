@@ -67,7 +67,8 @@ pub(super) fn respond_with_memory(
             drop(response);
             Box::pin(async move {
                 if let Some((router, parts)) = repetition.map(|repetition| *repetition)
-                    && let Ok(reservation) = wait_for_memory(bytes).await
+                    && let Ok(reservation) =
+                        wait_for_memory(ResponseMemory::of_process(), bytes).await
                 {
                     let Ok(response) = router.call(Request::from_parts(parts, Body::empty())).await;
                     return (response, Some(reservation));
@@ -80,9 +81,11 @@ pub(super) fn respond_with_memory(
 }
 
 /// Waits for the memory of a response, or of a [`HeldPiece`].
-pub(super) async fn wait_for_memory(bytes: usize) -> Result<Reservation, HttpError> {
-    let reservation = ResponseMemory::of_process().reserve(bytes);
-    timeout(MEMORY_WAIT_MAX, reservation).await.map_err(|_| no_memory_error())
+pub(super) async fn wait_for_memory(
+    memory: &ResponseMemory,
+    bytes: usize,
+) -> Result<Reservation, HttpError> {
+    timeout(MEMORY_WAIT_MAX, memory.reserve(bytes)).await.map_err(|_| no_memory_error())
 }
 
 fn no_memory_error() -> HttpError {

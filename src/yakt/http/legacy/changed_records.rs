@@ -26,7 +26,7 @@ use crate::http::v1::deltas::poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
 use crate::http::v1::deltas::{
     DeltaCursor, Since, cursor_from_offset, cursor_from_time, write_json,
 };
-use crate::system::response_memory::{ResponseMemory, SMALL_RESPONSE_BYTES_MAX};
+use crate::system::response_memory::SMALL_RESPONSE_BYTES_MAX;
 use yakt_core::base::ids::Millis;
 use yakt_core::image::{ChangedObject, DeletedObject, Image, ObjectChange, ObjectKinds};
 
@@ -155,11 +155,11 @@ pub(crate) async fn changed_records_by_key(
     let mut held_piece = None;
     if is_large(&sorted_entries) {
         let bytes = sorted_entries.len();
-        let memory = match ResponseMemory::of_process().try_reserve(bytes) {
+        let memory = match scheduler.memory().try_reserve(bytes) {
             Some(memory) => memory,
             None => {
                 drop(sorted_entries);
-                let memory = wait_for_memory(bytes).await?;
+                let memory = wait_for_memory(scheduler.memory(), bytes).await?;
                 (sorted_entries, _, image, rights) = search(image, rights).await?;
                 memory
             }

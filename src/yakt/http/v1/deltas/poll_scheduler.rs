@@ -19,6 +19,7 @@ use crate::feed::PublishedState;
 use crate::http::response::HttpError;
 use crate::http::v1::deltas::json_cache::JsonCache;
 use crate::system::environment::spawn;
+use crate::system::response_memory::ResponseMemory;
 use crate::system::turn_queue::TurnQueue;
 use yakt_core::base::ids::Offset;
 use yakt_core::base::locks::lock;
@@ -40,21 +41,33 @@ struct SchedulerState {
     notifiers: Mutex<Vec<(ObjectKinds, watch::Sender<()>)>>,
     deltas_cache: Arc<JsonCache>,
     records_cache: Arc<JsonCache>,
+    memory: Arc<ResponseMemory>,
 }
 
 impl Default for PollScheduler {
     fn default() -> Self {
+        Self::with_memory(Arc::clone(ResponseMemory::of_process()))
+    }
+}
+
+impl PollScheduler {
+    /// A scheduler whose large responses count towards this memory.
+    pub(super) fn with_memory(memory: Arc<ResponseMemory>) -> Self {
         Self(Arc::new(SchedulerState {
             turns: TurnQueue::default(),
             long_search_queue: LargeReadQueue::new("http-polls"),
             notifiers: Mutex::default(),
             deltas_cache: Arc::default(),
             records_cache: Arc::default(),
+            memory,
         }))
     }
-}
 
-impl PollScheduler {
+    /// The memory for the large parts of responses.
+    pub(in crate::http) fn memory(&self) -> &ResponseMemory {
+        &self.0.memory
+    }
+
     /// Recent changes in the format of `/v1/deltas`.
     pub(super) fn deltas_cache(&self) -> Arc<JsonCache> {
         Arc::clone(&self.0.deltas_cache)

@@ -4,11 +4,13 @@ mod paging;
 use std::sync::mpsc;
 use std::thread;
 
-use futures::StreamExt;
+use axum::response::IntoResponse;
+use futures::{FutureExt, StreamExt};
 
 use super::*;
 use crate::http::held_responses::HeldPiece;
 use crate::http::legacy::changed_records::changed_records_by_key;
+use crate::system::response_memory::ResponseMemory;
 use yakt_core::base::ids::ConfigResource;
 use yakt_core::image::visit_counter::measure_visits;
 use yakt_core::records::{PartitionRecord, RemoveTopicRecord};
@@ -193,6 +195,35 @@ async fn counting_changes_does_not_block_commits() {
         compute_page,
     );
     assert!(result.await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn keyed_records_of_many_brokers_wait_for_memory_and_are_then_complete() {
+    let memory = ResponseMemory::new(400_000);
+    let scheduler = PollScheduler::with_memory(Arc::clone(&memory));
+    let poll = async |broker_count| {
+        let image = TestCluster::new().with_brokers(broker_count).with_topic("a", &[&[1]]).image;
+        let (rights, cursor) = (ReaderRights::default(), DeltaCursor::Offset(0));
+        let response = changed_records_by_key(
+            &scheduler,
+            image,
+            rights,
+            0,
+            cursor,
+            ObjectKinds::BROKER,
+            |_| true,
+        );
+        let response = response.await.map_err(|error| error.into_response().status().as_u16())?;
+        Ok(axum::body::to_bytes(response.into_body(), usize::MAX).await.expect("a body"))
+    };
+    let expected = poll(100).await.expect("the memory is free");
+    let unread_response = memory.try_reserve(100_000).expect("the first response has left");
+    assert!(poll(3).await.is_ok(), "a small response does not wait");
+    assert_eq!(poll(100).await, Err(503));
+    let mut waiting_poll = Box::pin(poll(100));
+    assert!((&mut waiting_poll).now_or_never().is_none());
+    drop(unread_response);
+    assert_eq!(waiting_poll.await, Ok(expected));
 }
 
 #[tokio::test]
