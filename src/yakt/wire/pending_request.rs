@@ -133,9 +133,11 @@ impl PendingRequest {
         loop {
             match std::mem::replace(&mut self.stage, RequestStage::Taken) {
                 RequestStage::Read { request, kafka_request } => {
+                    let (is_on_client_threads, memory) =
+                        (read_threads.is_none(), &dispatcher.budget.responses);
                     self.stage = dispatcher
                         .reads
-                        .begin_read(request, kafka_request, sender, &dispatcher.budget.responses)
+                        .begin_read(request, kafka_request, sender, is_on_client_threads, memory)
                         .moved_to(read_threads, self.response_format.version)
                 }
                 RequestStage::Fetch(queued_fetch) => {

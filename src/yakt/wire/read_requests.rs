@@ -113,6 +113,7 @@ impl ReadHandler {
         body: ReadBody,
         kafka_request: KafkaRequest,
         sender: ReadSender,
+        is_on_client_threads: bool,
         memory: &Arc<ResponseMemory>,
     ) -> RequestStage {
         let context = &self.shared.context;
@@ -125,8 +126,11 @@ impl ReadHandler {
             return RequestStage::Done(outcome);
         }
         let read = Read { shared: Arc::clone(&self.shared), kafka_request };
-        // It is small, and brokers send it before they can show who they are.
-        if let (ApiKey::ApiVersions, ReadBody::Decoded(request)) = (read.kafka_request.api, &body) {
+        // It is small, and a broker that sends it before it can show who it is must not wait for the threads of clients.
+        if !is_on_client_threads
+            && let (ApiKey::ApiVersions, ReadBody::Decoded(request)) =
+                (read.kafka_request.api, &body)
+        {
             return RequestStage::Done(read.respond(&**request, None, None));
         }
         let memory = Arc::clone(memory);

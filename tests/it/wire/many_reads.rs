@@ -1,15 +1,20 @@
-//! Many reads at the same moment delay neither a write nor a smaller read. The tests count responses and measure no time:
-//! server and clients share one thread, so all requests have arrived before the server sees the first one.
+//! Many reads at the same moment delay neither a write nor a smaller read. The tests measure no time. Where they count
+//! responses, server and clients share one thread, so all requests have arrived before the server sees the first one.
+
+use std::sync::mpsc;
 
 use bytes::BytesMut;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{DeleteTopicsRequest, EnvelopeRequest, MetadataRequest, TopicName};
 use kafka_protocol::protocol::Encodable;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
 use yakt_core::base::ids::ApiKey;
 use yakt_core::base::metrics::CloseReason;
 
 use super::envelopes::ALICE;
 use super::pipelining::sample_body;
+use super::quotas::connect_as_broker;
 use super::server::{Client, Server, request_frame, state_with_partitions};
 
 const CLIENTS: u64 = 300;
@@ -49,7 +54,11 @@ async fn reads_before(server: &Server, api: ApiKey, reads: &[u8], other_request:
 }
 
 async fn start_server(partition_count: usize) -> Server {
-    Server::on_thread_of_test(state_with_partitions(partition_count)).await
+    Server::on_runtimes(
+        state_with_partitions(partition_count),
+        [Handle::current(), Handle::current()],
+    )
+    .await
 }
 
 /// The sizes are just below the limit of each line of reads, and above the last one.
@@ -102,6 +111,41 @@ async fn write_passes_long_requests_pipelined_reads_and_other_apis() {
         let count = reads_before(&start_server(9).await, api, &reads, &write).await;
         assert!(count < CLIENTS / 2, "{api:?}, {reads_per_client} for each client: {count}");
     }
+}
+
+/// Keeps the only thread of this runtime busy until the result is dropped.
+async fn occupy(runtime: &Handle) -> mpsc::Sender<()> {
+    let ((release, released), (report_start, started)) = (mpsc::channel(), oneshot::channel());
+    runtime.spawn(async move {
+        report_start.send(()).unwrap();
+        let _ = released.recv();
+    });
+    started.await.unwrap();
+    release
+}
+
+#[test]
+fn client_passes_all_logins_and_broker_passes_all_clients() {
+    let [logins, clients, quorum] = [(); 3]
+        .map(|()| Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap());
+    let is_answered = async |client: &mut Client, api| {
+        client.send_bytes(&sample_frame(api)).await;
+        client.receive_correlation_id().await == Some(1)
+    };
+    quorum.block_on(async {
+        let runtimes = [&logins, &clients].map(|runtime| runtime.handle().clone());
+        let server = Server::on_runtimes(state_with_partitions(9), runtimes).await;
+        let (mut client, mut broker) = (server.connect().await, server.connect().await);
+        assert!(is_answered(&mut client, ApiKey::DescribeCluster).await);
+        assert!(is_answered(&mut broker, ApiKey::AllocateProducerIds).await);
+        let busy_logins = occupy(logins.handle()).await;
+        assert!(is_answered(&mut client, ApiKey::ElectLeaders).await);
+        let _busy_clients = occupy(clients.handle()).await;
+        assert!(is_answered(&mut broker, ApiKey::AllocateProducerIds).await);
+        drop(busy_logins);
+        let mut new_broker = connect_as_broker(&server, "7").await;
+        assert!(is_answered(&mut new_broker, ApiKey::AllocateProducerIds).await);
+    });
 }
 
 #[tokio::test]

@@ -31,7 +31,7 @@ async fn is_answered_as_voter(client: &mut Client) -> bool {
 }
 
 /// A connection after the first request of a Kafka broker with this client id.
-async fn connect_as_broker(server: &Server, client_id: &str) -> Client {
+pub(super) async fn connect_as_broker(server: &Server, client_id: &str) -> Client {
     let header = [0, 18, 0, 0, 0, 0, 0, 1, 0, client_id.len() as u8];
     let length = ((header.len() + client_id.len()) as u32).to_be_bytes();
     let mut broker = server.connect().await;

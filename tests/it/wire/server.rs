@@ -65,7 +65,8 @@ pub(super) struct Server {
 struct ServerOptions {
     has_real_fetch_server: bool,
     big_request_bytes_max: Option<usize>,
-    is_on_thread_of_test: bool,
+    /// The runtimes for logins and for clients.
+    runtimes: Option<[Handle; 2]>,
 }
 
 impl Server {
@@ -96,9 +97,12 @@ impl Server {
         Self::start(settings, published_state, ServerOptions::default()).await
     }
 
-    /// A server whose connections run only while the test waits, so that the order of its responses does not depend on time.
-    pub(super) async fn on_thread_of_test(published_state: PublishedState) -> Self {
-        let options = ServerOptions { is_on_thread_of_test: true, ..ServerOptions::default() };
+    /// A server whose logins and clients run on these runtimes.
+    pub(super) async fn on_runtimes(
+        published_state: PublishedState,
+        runtimes: [Handle; 2],
+    ) -> Self {
+        let options = ServerOptions { runtimes: Some(runtimes), ..ServerOptions::default() };
         Self::start(Settings::default(), published_state, options).await
     }
 
@@ -159,9 +163,8 @@ impl Server {
         let large_read_permits = Arc::clone(&dispatcher.reads.aside);
         let limits = ConnectionLimits::allowed(max_connections);
         let bound_listeners = wire::bind(&[endpoint]).await.unwrap();
-        let wire = if options.is_on_thread_of_test {
-            let thread = Handle::current();
-            KafkaListeners::start_on(&thread, &thread, bound_listeners, limits, dispatcher).unwrap()
+        let wire = if let Some([logins, clients]) = &options.runtimes {
+            KafkaListeners::start_on(logins, clients, bound_listeners, limits, dispatcher).unwrap()
         } else {
             KafkaListeners::start(bound_listeners, limits, dispatcher).unwrap()
         };
