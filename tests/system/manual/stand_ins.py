@@ -1,6 +1,7 @@
 """Stand-ins for the commands with which the manual manages hosts, because the hosts of the examples have no systemd.
 
-    sudo         runs the command. The users yakt and kafka are other names of root, so no file permission is tested.
+    sudo         runs the command without YAKT_COMMAND_CONFIG. The users yakt and kafka are other names of root, so no file
+                 permission is tested.
     systemctl    start, stop, restart, reload, kill, is-active, enable and disable, for yakt and kafka. The service yakt runs
                  the command of packaging/yakt.service with /etc/default/yakt, and its start waits for the node's notification.
                  The service kafka runs the host's last kafka-server-start.sh, or else /etc/kafka/broker.properties.
@@ -171,7 +172,7 @@ def main(folder: Path, name: str, words: list[str]) -> None:
     # Python ignores this signal, and a command would inherit that.
     signal.signal(signal.SIGPIPE, signal.SIG_DFL)
     if name == "sudo":
-        os.execvp("env", ["env", *(words[2:] if words[0] == "-u" else words)])
+        os.execvp("env", ["env", "-u", "YAKT_COMMAND_CONFIG", *(words[2:] if words[0] == "-u" else words)])
     elif name in ("systemctl", "deb-systemd-invoke"):
         systemctl(folder, words)
     elif name == "journalctl":
