@@ -38,8 +38,9 @@ def first_screen_is_small(look: Look) -> None:
     show(page, look.cluster.root())
     expect(page).to_have_title("Overview – staging – YAKt")
     loaded = page.evaluate("performance.getEntries().filter((it) => it.transferSize).map((it) => it.toJSON())")
-    size = sum(it["transferSize"] for it in loaded)
-    assert 10_000 < size < FIRST_SCREEN_BYTES_MAX, size
+    # The page repeats its reads each second, so the number of their responses depends on the speed of the host.
+    sizes = {it["name"]: it["transferSize"] for it in reversed(loaded)}
+    assert 10_000 < sum(sizes.values()) < FIRST_SCREEN_BYTES_MAX, sizes
     files = [it["name"] for it in loaded if "/v1/" not in it["name"]]
     assert len(files) <= FIRST_SCREEN_FILES_MAX, files
     page.context.close()
