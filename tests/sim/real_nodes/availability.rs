@@ -162,7 +162,8 @@ async fn check_false_health(cluster: &Cluster) {
         let leader = cluster.state(first_node).and_then(|state| state.quorum.leader);
         let node = leader.map_or(first_node, |id| Host(id.0 as usize));
         requests.push(async move {
-            let asked_at = world::elapsed();
+            let (asked_at, last_fault_at) =
+                (world::elapsed(), cluster.faults.borrow().changed_at());
             let known_problems = KnownProblems::at(cluster, node);
             let health = cluster.clients.status(node).await.unwrap().flatten();
             if let Some(health) = &health {
@@ -172,9 +173,18 @@ async fn check_false_health(cluster: &Cluster) {
             let gap = asked_at.saturating_sub(last_write_at.max(began_at));
             if health.is_some_and(|health| health.problems.is_empty()) && gap > FALSE_HEALTH_TIME {
                 // The status can notice the end of an outage before the next write does. If an election has just ended it, the
-                // next fault can come before that write.
+                // next fault can come before that write. The new leader needs as long to notice that fault as any other.
                 let elected_at = cluster.observed().leaders.values().last().map(|it| it.since);
-                let elected_at = elected_at.filter(|it| *it + NEXT_WRITE_TIME > asked_at);
+                let elected_at = elected_at.filter(|elected_at| {
+                    let next_write_at = *elected_at + NEXT_WRITE_TIME;
+                    let has_early_fault = (*elected_at..next_write_at).contains(&last_fault_at);
+                    asked_at
+                        < if has_early_fault {
+                            last_fault_at + NEXT_WRITE_TIME
+                        } else {
+                            next_write_at
+                        }
+                });
                 sleep(NEXT_WRITE_TIME).await;
                 let is_interrupted =
                     elected_at.is_some_and(|it| cluster.faults.borrow().changed_at() > it);
