@@ -2,6 +2,7 @@
 
 import argparse
 import json
+import re
 import sys
 
 import cluster
@@ -13,6 +14,7 @@ NAME = "kafka-controllers-yakt"
 UPGRADE = "helm upgrade kafka-controllers packaging/helm/yakt -f values.yaml"
 TOOL = "kubectl exec -i kafka-0 -- /opt/kafka/bin/kafka-"
 PASSWORD = "$(kubectl get secret yakt-users -o jsonpath={.data.admin} | base64 -d)"
+RESTORE = "Restore from a backup"
 # The last release whose chart had neither users nor a check of upgrades.
 OLD_CHART = "54508c63"
 
@@ -47,6 +49,18 @@ class Release(Namespace):
         assert partition["leader_epoch"] == 0, f"the broker was fenced: {partition}"
 
 
+def restore_with_code(release: Release) -> None:
+    """Follows the manual for a restore that shortens a retention."""
+    create, *others = (command.text for block in cluster.section("kubernetes.md", RESTORE) for command in block.commands())
+    release.run(create)
+    read_code = lambda: re.search(r"--confirm (\d+-\w+)", release.run("kubectl logs job/restore", status=None))
+    code = release.wait_until("the job prints a code", read_code)[1]
+    assert release.ask("/v1/topics/numbers")["config"] == {"retention.ms": "888888888"}
+    release.run("kubectl delete job restore")
+    for command in (create.replace("--yes", f"--confirm={code}"), *others):
+        release.run(command)
+
+
 def recovery(release: Release) -> None:
     release.add("values.yaml", "readyDelaySeconds: 0")
     release.follow("Install the chart")
@@ -56,8 +70,11 @@ def recovery(release: Release) -> None:
     alter = f"{TOOL}configs.sh --bootstrap-server kafka:9092 --alter --topic numbers --add-config"
     release.run(f"{alter} retention.ms=777777777")
     release.follow("Back up")
+    release.run(f"{alter} retention.ms=666666666")
+    release.follow(RESTORE)
+    assert release.ask("/v1/topics/numbers")["config"] == {"retention.ms": "777777777"}
     release.run(f"{alter} retention.ms=888888888")
-    release.follow("Restore from a backup")
+    restore_with_code(release)
     assert release.ask("/v1/topics/numbers")["config"] == {"retention.ms": "777777777"}
     release.follow("Replace a lost volume")
     release.wait_for_voters(3)
