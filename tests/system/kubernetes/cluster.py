@@ -155,13 +155,13 @@ class Namespace:
         assert status in (None, done.returncode), f"{command}\nended with {done.returncode}:\n{done.stdout}"
         return done.stdout
 
-    def follow(self, heading: str, page_name: str = "kubernetes.md") -> None:
-        """Carries out a section of the manual. A command must print the lines that the page shows."""
+    def follow(self, heading: str, page_name: str = "kubernetes.md", edit: Callable[[str], str] = str) -> None:
+        """Carries out a section of the manual. `edit` changes each command, which must print the lines that the page shows."""
         for block in section(page_name, heading):
             if file := block.argument.partition(" adds it to ")[2]:
                 self.add(file, *block.text)
             for command in block.commands():
-                output = self.run(command.text)
+                output = self.run(edit(command.text))
                 for line in command.output:
                     assert line.rstrip("…") in output, f"{block.place}: {line} is missing in:\n{output}"
         self.note(heading)

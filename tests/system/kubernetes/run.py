@@ -51,14 +51,13 @@ class Release(Namespace):
 
 def restore_with_code(release: Release) -> None:
     """Follows the manual for a restore that shortens a retention."""
-    create, *others = (command.text for block in cluster.section("kubernetes.md", RESTORE) for command in block.commands())
-    release.run(create)
+    create, *_ = cluster.section("kubernetes.md", RESTORE)[0].commands()
+    release.run(create.text)
     read_code = lambda: re.search(r"--confirm (\d+-\w+)", release.run("kubectl logs job/restore", status=None))
     code = release.wait_until("the job prints a code", read_code)[1]
     assert release.ask("/v1/topics/numbers")["config"] == {"retention.ms": "888888888"}
     release.run("kubectl delete job restore")
-    for command in (create.replace("--yes", f"--confirm={code}"), *others):
-        release.run(command)
+    release.follow(RESTORE, edit=lambda command: command.replace("--yes", f"--confirm={code}"))
 
 
 def recovery(release: Release) -> None:
