@@ -55,13 +55,15 @@ def libraries(program: Path, machine: str) -> dict[str, Path]:
         path = Path(subprocess.check_output([compiler, f"-print-file-name={name}"], text=True).strip())
         return path.parent.resolve() / name if path.is_absolute() else None
 
+    # The image has no ld.so.cache, so the loader finds only libraries in its default folders. The host's libc is in such a
+    # folder, but neither the libraries of a separately installed GCC nor those of a cross compiler are.
+    libc = find("libc.so.6") if compiler == "cc" else None
+    folder = libc.parent if libc else Path("/lib")
     files = {}
     for name in [Path(loader).name, *needed_libraries(program), *NAME_MODULES]:
         if path := find(name):
-            # The loader searches where the files are on a host of that machine, not where a cross compiler has them.
             is_loader = name == Path(loader).name
-            target = f"/lib/{name}" if compiler != "cc" else str(path)
-            files[(loader if is_loader else target).lstrip("/")] = path
+            files[(loader if is_loader else str(folder / name)).lstrip("/")] = path
         elif name not in NAME_MODULES:
             sys.exit(f"package: {program} needs {name}, which {compiler} does not find")
     return files
