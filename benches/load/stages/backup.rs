@@ -6,16 +6,13 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use kafka_protocol::messages::IncrementalAlterConfigsRequest;
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
 use testkit::client::{Client, check_error_code};
 use testkit::cluster::{Environment, Subject};
 
 use super::BROKERS;
 use super::load::Bench;
 use super::scale;
-use super::topics::{CREATE_ONE_TOPIC, Delete, topic_name};
+use super::topics::{CREATE_ONE_TOPIC, Delete, config_change, topic_name};
 use crate::background_command::BackgroundCommand;
 use crate::closed_loop::{LoadConfig, run_load};
 use crate::fake_brokers::start;
@@ -104,13 +101,8 @@ async fn restore_moment(env: &Environment, address: &str, work_dir: &Path) -> Re
     let mut client = Client::connect(address).await?;
     for number in 0..(PARTITIONS / scale::BATCH_PARTITIONS) as u64 {
         let resources = (0..scale::BATCH.topic_count).map(|topic| {
-            let config = AlterableConfig::default()
-                .with_name("retention.ms".into())
-                .with_value(Some("60000".into()));
-            AlterConfigsResource::default()
-                .with_resource_type(TOPIC_RESOURCE)
-                .with_resource_name(topic_name(number, topic).into())
-                .with_configs(vec![config])
+            let name = topic_name(number, topic).into();
+            config_change(TOPIC_RESOURCE, name, "retention.ms", "60000".into())
         });
         let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
         client

@@ -7,9 +7,6 @@ use kafka_protocol::messages::create_topics_request::{
     CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig,
 };
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
-use kafka_protocol::messages::incremental_alter_configs_request::{
-    AlterConfigsResource, AlterableConfig,
-};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{
     AlterPartitionRequest, CreateAclsRequest, CreateTopicsRequest, DescribeAclsRequest,
@@ -19,6 +16,7 @@ use kafka_protocol::protocol::StrBytes;
 use testkit::client::{Client, check_error_code};
 use uuid::Uuid;
 
+use super::topics::config_change;
 use crate::fake_brokers::Broker;
 
 const KEY: &str = "retention.ms";
@@ -98,13 +96,7 @@ impl TopicWriter {
         self.change_count += 1;
         check_error_code(match kind {
             ChangeKind::Config => {
-                let config = AlterableConfig::default()
-                    .with_name(KEY.into())
-                    .with_value(Some(self.numbered("")));
-                let resource = AlterConfigsResource::default()
-                    .with_resource_type(TOPIC)
-                    .with_resource_name(self.name.0.clone())
-                    .with_configs(vec![config]);
+                let resource = config_change(TOPIC, self.name.0.clone(), KEY, self.numbered(""));
                 let request =
                     IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
                 self.controller.call_api(&request).await?.responses[0].error_code

@@ -4,13 +4,15 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
+use kafka_protocol::messages::IncrementalAlterConfigsRequest;
+use testkit::client::check_error_code;
 use testkit::cluster::{self, Cluster, Environment, Subject};
 use testkit::http;
 
 use super::BROKERS;
 use super::load::Bench;
 use super::scale;
-use super::topics::{CREATE_ONE_TOPIC, Create};
+use super::topics::{CREATE_ONE_TOPIC, Create, config_change};
 use crate::closed_loop::{LoadConfig, run_load};
 use crate::fake_brokers::start;
 use crate::plan::Workload;
@@ -25,6 +27,8 @@ const BATCH: Create = Create { topic_count: 1_000, partition_count: 1 };
 const CONNECTIONS: usize = 64;
 /// Loads with and without the rules alternate so many times, because the cluster grows with each.
 const ROUNDS: usize = 4;
+const BROKER_RESOURCE: i8 = 4;
+const SEVEN_DAYS_MS: &str = "604800000";
 
 pub(super) async fn measure_policy(
     env: &Environment,
@@ -42,6 +46,7 @@ async fn measure_topic_creation(
 ) -> Result<()> {
     let (mut cluster, _fake_brokers) =
         start(env, Subject::Yakt, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
+    store_default_retention(&mut cluster).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     bench.run_load(1, 1, workload.warm_up_duration, CREATE_ONE_TOPIC).await?;
     let (mut latencies, mut rates) = (Vec::new(), Vec::new());
@@ -76,6 +81,7 @@ async fn measure_violation_listing(
 ) -> Result<()> {
     let (mut cluster, _fake_brokers) =
         start(env, Subject::Yakt, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
+    store_default_retention(&mut cluster).await?;
     let client = cluster.connect().await?;
     let requests_max = TOPICS / BATCH.topic_count;
     let config = LoadConfig {
@@ -129,6 +135,15 @@ async fn measure_violation_listing(
         with_listing.quantile_ms(0.99) / baseline.quantile_ms(0.99),
     );
     Ok(())
+}
+
+/// Simulated brokers do not report their files, and an unknown retention would violate the rules.
+async fn store_default_retention(cluster: &mut Cluster<'_>) -> Result<()> {
+    let change =
+        config_change(BROKER_RESOURCE, "".into(), "log.retention.ms", SEVEN_DAYS_MS.into());
+    let request = IncrementalAlterConfigsRequest::default().with_resources(vec![change]);
+    let response = cluster.connect().await?.call_api(&request).await?;
+    check_error_code(response.responses[0].error_code)
 }
 
 /// Rules that the topics of the load meet, and these lines.

@@ -4,6 +4,9 @@ use anyhow::{Context, Result};
 use bytes::Bytes;
 use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
+use kafka_protocol::messages::incremental_alter_configs_request::{
+    AlterConfigsResource, AlterableConfig,
+};
 use kafka_protocol::messages::{
     AllocateProducerIdsRequest, AllocateProducerIdsResponse, BrokerHeartbeatRequest,
     BrokerHeartbeatResponse, BrokerId, BrokerRegistrationRequest, BrokerRegistrationResponse,
@@ -100,6 +103,20 @@ pub(super) fn delete_request(names: impl Iterator<Item = String>) -> DeleteTopic
     let names = names.map(|name| TopicName(StrBytes::from_string(name)));
     let topics = names.map(|name| DeleteTopicState::default().with_name(Some(name)));
     DeleteTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS)
+}
+
+/// The part of IncrementalAlterConfigs that sets one key of a topic or a broker.
+pub(super) fn config_change(
+    resource_type: i8,
+    name: StrBytes,
+    key: &'static str,
+    value: StrBytes,
+) -> AlterConfigsResource {
+    let config = AlterableConfig::default().with_name(key.into()).with_value(Some(value));
+    AlterConfigsResource::default()
+        .with_resource_type(resource_type)
+        .with_resource_name(name)
+        .with_configs(vec![config])
 }
 
 /// Creates topics that one broker leads; brokers 1 to `follower_count` hold the other two replicas by turns.
