@@ -45,7 +45,7 @@ impl ReadRequest for ListConfigResourcesRequest {
         };
         let count = |kind| match kind {
             ConfigKind::Topic => view.image.counts().topics,
-            kind => super::count_items(view.image.configured_resources(kind)),
+            kind => super::count_items(view.image.configs_of_kind(kind)),
         };
         kinds.filter(is_listed).map(count).sum()
     }
@@ -59,10 +59,9 @@ fn list_resources(view: &ReadContext<'_>, kind: i8) -> Vec<ListedResource> {
         let unfenced_brokers = image.brokers().filter(|broker| !broker.fenced);
         unfenced_brokers.map(|broker| broker.id.0.to_string()).collect()
     } else {
-        let configured_resources = ConfigKind::from_code(kind)
-            .into_iter()
-            .flat_map(|kind| image.configured_resources(kind));
-        configured_resources.map(|resource| resource.name.clone()).collect()
+        let configured_resources =
+            ConfigKind::from_code(kind).into_iter().flat_map(|kind| image.configs_of_kind(kind));
+        configured_resources.map(|(resource, _)| resource.name.clone()).collect()
     };
     let entry = |name: String| {
         ListedResource::default().with_resource_name(name.into()).with_resource_type(kind)

@@ -92,12 +92,12 @@ impl ConfigurationsImage {
         self.resources.len()
     }
 
-    pub(super) fn resources_of_kind(
+    pub(super) fn iter_of_kind(
         &self,
         kind: ConfigKind,
-    ) -> impl Iterator<Item = &ConfigResource> {
+    ) -> impl Iterator<Item = (&ConfigResource, &ConfigurationImage)> {
         let resources = self.resources.range(ConfigResource { kind, name: String::new() }..);
-        resources.map(|(resource, _)| resource).take_while(move |resource| resource.kind == kind)
+        resources.take_while(move |(resource, _)| resource.kind == kind)
     }
 
     /// ConfigRecord: sets or deletes a key. Returns the resource if that was its last key. Skips loggers and

@@ -186,12 +186,12 @@ impl Image {
     pub fn configs(&self) -> impl Iterator<Item = (&ConfigResource, &ConfigurationImage)> {
         self.configs.iter()
     }
-    /// The resources of this kind that have a configuration, in the order of names.
-    pub(crate) fn configured_resources(
+    /// The configurations of the resources of this kind, in the order of names.
+    pub(crate) fn configs_of_kind(
         &self,
         kind: ConfigKind,
-    ) -> impl Iterator<Item = &ConfigResource> {
-        self.configs.resources_of_kind(kind)
+    ) -> impl Iterator<Item = (&ConfigResource, &ConfigurationImage)> {
+        self.configs.iter_of_kind(kind)
     }
     /// The quotas of this entity.
     pub fn quota(&self, entity: &QuotaEntity) -> Option<&Stamped<Quotas>> {

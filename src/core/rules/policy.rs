@@ -12,6 +12,7 @@
 //! |---|---|
 //! | [`file`](mod@file) | the properties file |
 //! | `rule` `values` | a rule and its fields; ranges, allowed values and units |
+//! | `topic_values` | the effective configuration of a topic, with the defaults of the brokers |
 //! | `violations` | the one function that compares a topic with the rules |
 //! | `protection` | whether a change can make a broker delete records, by the values that each broker applies |
 //! | [`record_loss`] | the same question for two states, which `yakt restore` asks about every topic |
@@ -24,6 +25,7 @@ mod protection;
 pub mod record_loss;
 pub mod report;
 mod rule;
+mod topic_values;
 mod values;
 mod violations;
 
@@ -39,6 +41,7 @@ use crate::rules::configs::config_keys::POLICY_PREFIXES;
 use rule::PolicyRule;
 
 pub use rule::PolicyMode;
+pub(crate) use topic_values::BrokerDefaultsCache;
 
 /// The beginning of the keys of rules.
 pub(crate) const RULE_PREFIX: &str = POLICY_PREFIXES[0];

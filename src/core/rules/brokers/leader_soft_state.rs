@@ -18,7 +18,7 @@ use crate::rules::PlanKind;
 use crate::rules::access::mutation_quota::QuotaBuckets;
 use crate::rules::cached_value::CachedValue;
 use crate::rules::configs::created_topic_configs::{LayerMarks, TopicDefaults};
-use crate::rules::policy::PolicyCache;
+use crate::rules::policy::{BrokerDefaultsCache, PolicyCache};
 use crate::rules::topics::new_partitions::RacksMark;
 use crate::rules::topics::placement::Racks;
 
@@ -61,6 +61,8 @@ pub struct LeaderSoftState {
     pub catch_up_waits: crate::rules::elections::catch_up_wait::CatchUpWaits,
     /// The compiled rules for topics.
     pub policy_cache: PolicyCache,
+    /// The defaults of the brokers that those rules have compared.
+    pub broker_defaults: BrokerDefaultsCache,
     /// What brokers have answered about offline partitions; `None` if this node does not ask them.
     pub replica_logs: Option<std::sync::Arc<crate::rules::elections::replica_logs::ReplicaLogs>>,
     /// When Kafka would have read a changed `unclean.leader.election.enable`.

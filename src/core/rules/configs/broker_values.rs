@@ -10,10 +10,11 @@ use std::sync::Arc;
 
 use super::values::parse;
 use super::{ConfigLayers, ConfigSource};
-use crate::base::ids::{BrokerId, ConfigResource};
-use crate::image::{BrokerRegistration, ConfigurationImage, Image};
+use crate::base::ids::{BrokerId, ConfigKind, ConfigResource};
+use crate::image::{BrokerRegistration, ConfigurationImage, Image, Registrations};
 use crate::observations::broker_files::{ReportedFile, ReportedFiles};
 use crate::rules::ReadContext;
+use crate::rules::brokers::kafka_3_9;
 use crate::rules::configs::config_keys::ConfigKey;
 
 /// The brokers whose files count. A fenced broker applies nothing, and one that was registered over HTTP has no file.
@@ -109,6 +110,38 @@ impl<'a> BrokerValues<'a> {
     /// The value of a topic key by this node's file and Kafka's defaults.
     pub(crate) fn local_value(&self, key: &'static ConfigKey) -> Option<Cow<'a, str>> {
         self.local_file.resolve(key).value
+    }
+}
+
+/// All that [`BrokerValues`] reads and that changes while a node runs. It is the key of a cache for such values.
+pub struct BrokerValuesMark {
+    registrations: Registrations,
+    /// The dynamic configurations of brokers, the cluster-wide one included.
+    configs: Vec<ConfigurationImage>,
+    files: Arc<ReportedFiles>,
+    is_kafka_3_9: bool,
+}
+
+impl BrokerValuesMark {
+    pub(crate) fn of(view: &ReadContext<'_>) -> Self {
+        let configs = view.image.configs_of_kind(ConfigKind::Broker);
+        Self {
+            registrations: view.image.registrations(),
+            configs: configs.map(|(_, config)| config.clone()).collect(),
+            files: view.broker_files.current(),
+            is_kafka_3_9: kafka_3_9::has_only_3_9_brokers(view.image),
+        }
+    }
+}
+
+/// The files are compared by their address, so that no request reads them all.
+impl PartialEq for BrokerValuesMark {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { registrations, configs, files, is_kafka_3_9 } = self;
+        *registrations == other.registrations
+            && *configs == other.configs
+            && Arc::ptr_eq(files, &other.files)
+            && *is_kafka_3_9 == other.is_kafka_3_9
     }
 }
 

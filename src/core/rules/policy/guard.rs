@@ -2,15 +2,14 @@
 //! mutation quota. Elections, changes of the ISR, the controller's own moves, cancelled reassignments and restored topics
 //! are not checked.
 
-use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 use std::sync::Arc;
 
 use kafka_protocol::error::ResponseError;
 
 use super::protection::{ProtectionCheck, UnsafeChange};
-use super::values::{CLEANUP_POLICY, PolicyValue, TopicDefaultValues, TopicValues};
+use super::topic_values::{TopicDefaultValues, TopicValues};
+use super::values::{CLEANUP_POLICY, PolicyValue};
 use super::violations::{TopicShape, Violation};
 use super::{PolicyMode, TopicPolicy};
 use crate::base::ids::{BrokerId, ConfigKind, ConfigResource};
@@ -56,8 +55,9 @@ pub(crate) struct NewTopicShape<'a> {
 pub(crate) struct PolicyGuard<'a> {
     read_context: ReadContext<'a>,
     policy: Option<Arc<TopicPolicy>>,
-    /// This and the next are made when they are first needed.
-    defaults: OnceCell<Rc<TopicDefaultValues<'a>>>,
+    /// `None` without a policy.
+    defaults: Option<TopicDefaultValues<'a>>,
+    /// It is made when it is first needed.
     protection: Option<ProtectionCheck<'a>>,
     /// The partitions that the request has created so far.
     added_partition_count: usize,
@@ -69,10 +69,11 @@ pub(crate) struct PolicyGuard<'a> {
 impl<'a> PolicyGuard<'a> {
     /// The guard for one decision.
     pub(crate) fn of(ctx: &DecisionContext<'a>) -> Self {
+        let policy = TopicPolicy::from_cache(ctx.view.image, &ctx.soft_state.policy_cache);
         Self {
             read_context: ctx.view,
-            policy: TopicPolicy::from_cache(ctx.view.image, &ctx.soft_state.policy_cache),
-            defaults: OnceCell::new(),
+            defaults: policy.is_some().then(|| TopicDefaultValues::from_cache(ctx)),
+            policy,
             protection: None,
             added_partition_count: 0,
             inheriting_topics: BTreeMap::new(),
@@ -90,7 +91,7 @@ impl<'a> PolicyGuard<'a> {
             configs,
         } = topic;
         let total = self.total_partitions_after_adding(partitions);
-        let Some(defaults) = self.defaults() else { return Ok(()) };
+        let Some(defaults) = self.defaults.clone() else { return Ok(()) };
         self.check_rules(|policy, report| {
             let configs = topic_values(configs, &defaults);
             let partitions = Some(partitions);
@@ -248,7 +249,7 @@ impl<'a> PolicyGuard<'a> {
             }
             _ => Vec::new(),
         };
-        let Some(defaults) = self.defaults() else { return Ok(()) };
+        let Some(defaults) = self.defaults.clone() else { return Ok(()) };
         self.check_rules(|policy, report| {
             for change in &unsafe_changes {
                 policy.report_protection(name, Some(change), report);
@@ -326,13 +327,6 @@ impl<'a> PolicyGuard<'a> {
         policy.is_some_and(|policy| policy.is_protected(topic) || policy.warns_of_deletion(topic))
     }
 
-    /// `None` without a policy.
-    fn defaults(&self) -> Option<Rc<TopicDefaultValues<'a>>> {
-        self.policy.as_ref()?;
-        let new_defaults = || Rc::new(TopicDefaultValues::new(&self.read_context));
-        Some(Rc::clone(self.defaults.get_or_init(new_defaults)))
-    }
-
     fn protection(&mut self) -> &mut ProtectionCheck<'a> {
         self.protection.get_or_insert_with(|| ProtectionCheck::new(&self.read_context))
     }
@@ -387,7 +381,7 @@ impl<'a> PolicyGuard<'a> {
 fn is_min_isr_of_smallest_partition(topic: TopicView<'_>, values: &TopicValues<'_>) -> bool {
     let sizes = topic.partitions().map(|partition| reassignment::target_replicas(partition).len());
     sizes.min().is_some_and(|size| {
-        values.values_by_name(MIN_INSYNC_REPLICAS) == [&PolicyValue::Number(size as f64)]
+        values.values_by_name(MIN_INSYNC_REPLICAS) == [PolicyValue::Number(size as f64)]
     })
 }
 

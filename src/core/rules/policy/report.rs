@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::rule::TOPICS;
-use super::values::{TopicDefaultValues, TopicValues};
+use super::topic_values::{TopicDefaultValues, TopicValues};
 use super::violations::{TopicShape, Violation};
 use super::{
     PolicyMode, TopicPolicy, file, stored_entries, stored_modes, topics_protected_by_name,

@@ -466,6 +466,28 @@ fn rules_judge_the_defaults_in_the_files_of_the_brokers() {
     assert_eq!(cluster.create_topic("b 1 1"), OK);
 }
 
+#[test]
+fn rules_follow_each_change_of_the_dynamic_defaults() {
+    let mut cluster = cluster_with_rules("r.config.retention.ms=2d..");
+    let changes = [
+        ("", "log.retention.ms=86400000", "is 86400000 (1d) by default"),
+        ("", "log.retention.ms=259200000", OK),
+        ("2", "log.retention.ms=3600000", "is 3600000 (1h) by default"),
+        ("3", "log.retention.ms=7200000", "is 3600000 (1h) by default"),
+        ("2", "log.retention.ms", "is 7200000 (2h) by default"),
+        ("3", "log.retention.ms", OK),
+        ("", "log.retention.ms=1000 log.cleanup.policy=compact", OK),
+        ("", "log.cleanup.policy", "is 1000 (1s) by default"),
+    ];
+    assert_eq!(cluster.create_topic("first 1 1"), OK);
+    for (number, (broker, change, expected)) in changes.into_iter().enumerate() {
+        assert_eq!(cluster.alter_configs(BROKER, broker, change), OK);
+        let outcome = cluster.create_topic(&format!("t{number} 1 1"));
+        assert_eq!(outcome.is_empty(), expected == OK, "{broker} {change}: {outcome}");
+        assert_contains(outcome, expected);
+    }
+}
+
 /// Four brokers whose files are unknown, and the protected topic `t` on brokers 1 and 2, with these `KEY=VALUE`.
 fn cluster_with_protected_topic(spec: &str) -> TestCluster {
     let mut cluster = TestCluster::new().with_brokers(4).with_topic("t", &[&[1, 2]]);

@@ -1,20 +1,17 @@
-//! The values that rules compare: the effective configuration of a topic, ranges, lists of allowed values, and units.
+//! The values that rules compare: single values, ranges, lists of allowed values, and units.
 
-use std::cell::OnceCell;
 use std::fmt;
 
 use crate::base::text::input_grammar::parse_duration_ms;
 use crate::base::text::normalization::{list, trim};
-use crate::rules::ReadContext;
-use crate::rules::configs::broker_values::{BrokerValues, unfenced_kafka_brokers};
 use crate::rules::configs::config_keys::{self, ConfigKey, ConfigType, TOPIC};
-use crate::rules::configs::{UNCLEAN_LEADER_ELECTION_ENABLE, values};
+use crate::rules::configs::values;
 
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 pub(super) const RETENTION_MS: &str = "retention.ms";
 pub(super) const RETENTION_BYTES: &str = "retention.bytes";
 /// The value of `local.retention.*` that stands for `retention.*`.
-const SAME_AS_RETENTION: f64 = -2.0;
+pub(super) const SAME_AS_RETENTION: f64 = -2.0;
 
 /// The units of keys that end in `.ms` and in `.bytes`, the largest first.
 const TIME_UNITS: &[(&str, f64)] =
@@ -71,94 +68,6 @@ impl PolicyValue {
             Self::Texts(elements) => elements.join(","),
             Self::Unknown => "unknown".to_owned(),
         }
-    }
-}
-
-/// The values that the brokers apply to topics that do not set a key. Each key is looked up when it is first needed.
-pub(super) struct TopicDefaultValues<'a> {
-    brokers: BrokerValues<'a>,
-    /// By the position of the key in [`TOPIC`].
-    values: Vec<OnceCell<Vec<PolicyValue>>>,
-}
-
-impl<'a> TopicDefaultValues<'a> {
-    pub(super) fn new(view: &ReadContext<'a>) -> Self {
-        Self { brokers: BrokerValues::of(view), values: vec![OnceCell::new(); TOPIC.len()] }
-    }
-
-    /// A broker that has not reported its file does not count while another one has, so a restart refuses no request.
-    fn look_up(&self, key: &'static ConfigKey) -> Vec<PolicyValue> {
-        let brokers = &self.brokers;
-        let defaults =
-            unfenced_kafka_brokers(brokers.image).map(|it| brokers.default_on(key, it.id));
-        // The controller holds the elections, so its own value of that key applies.
-        let defaults: Vec<_> =
-            defaults.filter(|_| key.name != UNCLEAN_LEADER_ELECTION_ENABLE).collect();
-        let mut texts: Vec<_> = match defaults.as_slice() {
-            [] => vec![
-                brokers.cluster_value(key).map(Into::into).or_else(|| brokers.local_value(key)),
-            ],
-            defaults if defaults.iter().all(Result::is_err) => return vec![PolicyValue::Unknown],
-            _ => defaults.into_iter().flatten().collect(),
-        };
-        texts.sort_unstable();
-        texts.dedup();
-        texts.iter().flatten().map(|text| PolicyValue::new(key, text)).collect()
-    }
-
-    /// The distinct values of the key at this position in [`TOPIC`].
-    fn values_at(&self, key: usize) -> &[PolicyValue] {
-        self.values[key].get_or_init(|| self.look_up(&TOPIC[key]))
-    }
-}
-
-/// The effective configuration of one topic. Keys are positions in [`TOPIC`].
-pub(super) struct TopicValues<'a> {
-    overrides: Vec<(usize, PolicyValue)>,
-    defaults: &'a TopicDefaultValues<'a>,
-}
-
-impl<'a> TopicValues<'a> {
-    pub(super) fn new<'k>(
-        overrides: impl IntoIterator<Item = (&'k str, &'k str)>,
-        defaults: &'a TopicDefaultValues<'a>,
-    ) -> Self {
-        let overrides = overrides.into_iter().filter(|(name, _)| !is_throttle_key(name));
-        let overrides = overrides.filter_map(|(name, text)| {
-            let key = topic_key_index(name)?;
-            Some((key, PolicyValue::new(&TOPIC[key], text)))
-        });
-        Self { overrides: overrides.collect(), defaults }
-    }
-
-    /// Whether the topic does not set this key.
-    pub(super) fn is_default(&self, key: usize) -> bool {
-        self.overrides.iter().all(|(override_key, _)| *override_key != key)
-    }
-
-    /// The values that the brokers apply. There are several only if the topic inherits the key, and the brokers differ.
-    pub(super) fn values_at(&self, key: usize) -> Vec<&PolicyValue> {
-        let own_value = self.overrides.iter().find(|(override_key, _)| *override_key == key);
-        let values = own_value
-            .map_or_else(|| self.defaults.values_at(key), |(_, value)| std::slice::from_ref(value));
-        let resolve = |value| match TOPIC[key].name.strip_prefix("local.") {
-            Some(name) if value == &PolicyValue::Number(SAME_AS_RETENTION) => {
-                self.values_by_name(name)
-            }
-            _ => vec![value],
-        };
-        values.iter().flat_map(resolve).collect()
-    }
-
-    pub(super) fn values_by_name(&self, name: &str) -> Vec<&PolicyValue> {
-        topic_key_index(name).map(|key| self.values_at(key)).unwrap_or_default()
-    }
-
-    /// Whether `cleanup.policy` can include `delete`. Otherwise the retention has no effect.
-    pub(super) fn may_have_delete_policy(&self) -> bool {
-        let may_delete =
-            |it: &&PolicyValue| it.has_element("delete") || **it == PolicyValue::Unknown;
-        self.values_by_name(CLEANUP_POLICY).iter().any(may_delete)
     }
 }
 

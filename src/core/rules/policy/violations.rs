@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use super::protection::UnsafeChange;
 use super::rule::{self, LimitedField, PolicyMode, PolicyRule};
-use super::values::{AllowedValues, PolicyValue, TopicValues};
+use super::topic_values::TopicValues;
+use super::values::{AllowedValues, PolicyValue};
 use super::{PROTECTED_BY_NAME, TopicPolicy};
 use crate::rules::topics::topic_names;
 
@@ -87,18 +88,19 @@ impl TopicPolicy {
                 report(ViolationCause::Name(text));
             }
             for (field, allowed_values) in &rule.limits {
-                let is_violation = |value: &&PolicyValue| {
+                let is_violation = |value: &PolicyValue| {
                     let distance = allowed_values.distance_to_value(value);
                     let is_no_worse = |old_value: &PolicyValue| {
-                        old_value == *value
+                        old_value == value
                             || *old_value != PolicyValue::Unknown
                                 && distance < allowed_values.distance_to_value(old_value)
                     };
-                    let mut old_values = old_values.iter().flat_map(|it| it.field_values(*field));
-                    distance > 0.0 && !old_values.any(is_no_worse)
+                    let is_tolerated = |old_values: &ShapeValues<'_>| {
+                        old_values.find_value(*field, is_no_worse).is_some()
+                    };
+                    distance > 0.0 && !old_values.as_ref().is_some_and(is_tolerated)
                 };
-                if let Some(value) = new_values.field_values(*field).into_iter().find(is_violation)
-                {
+                if let Some(value) = new_values.find_value(*field, is_violation) {
                     let is_default = new_values.is_default(*field);
                     report(ViolationCause::Value {
                         field: *field,
@@ -154,16 +156,25 @@ impl<'a> ShapeValues<'a> {
         }
     }
 
-    fn field_values(&self, field: LimitedField) -> Vec<&PolicyValue> {
+    /// The first value of this field that meets a condition.
+    fn find_value(
+        &self,
+        field: LimitedField,
+        condition: impl Fn(&PolicyValue) -> bool,
+    ) -> Option<&PolicyValue> {
         match (field, self.shape.configs) {
-            (LimitedField::Partitions, _) => Vec::from_iter(&self.partition_count),
-            (LimitedField::ReplicationFactor, _) => Vec::from_iter(&self.replication_factor),
+            (LimitedField::Partitions, _) => {
+                self.partition_count.as_ref().filter(|it| condition(it))
+            }
+            (LimitedField::ReplicationFactor, _) => {
+                self.replication_factor.as_ref().filter(|it| condition(it))
+            }
             (LimitedField::Config(key, is_retention), Some(configs))
                 if !is_retention || configs.may_have_delete_policy() =>
             {
-                configs.values_at(key)
+                configs.find_value(key, condition)
             }
-            (LimitedField::Config(..), _) => Vec::new(),
+            (LimitedField::Config(..), _) => None,
         }
     }
 
