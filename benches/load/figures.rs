@@ -268,6 +268,7 @@ pub(crate) static TABLE: &[Figure] = &[
     Figure::without_preference("moves.heartbeat.p99", "The same, p99", 2),
     Figure::without_preference("policy.create.1", "CreateTopics with 100 rules, 1 in flight: p50, times that without rules", 2),
     Figure::without_preference("policy.create.64", "The same at 64 connections: time for each topic, times that without rules", 2),
+    Figure::without_preference("policy.create.64.fleet", "The same with 2,000 brokers", 2),
     Figure::lower_is_better("policy.list", "The list of violations among 100,000 topics, ms", 0),
     Figure::without_preference("policy.list.p50", "CreateTopics while that list is requested without a pause, 1 in flight: p50, times that without it", 2),
     Figure::without_preference("policy.list.p99", "The same, p99", 2),

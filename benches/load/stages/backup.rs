@@ -12,7 +12,7 @@ use testkit::cluster::{Environment, Subject};
 use super::BROKERS;
 use super::load::Bench;
 use super::scale;
-use super::topics::{CREATE_ONE_TOPIC, Delete, config_change, topic_name};
+use super::topics::{CREATE_ONE_TOPIC, Delete, TOPIC_RESOURCE, config_change, topic_name};
 use crate::background_command::BackgroundCommand;
 use crate::closed_loop::{LoadConfig, run_load};
 use crate::fake_brokers::start;
@@ -21,7 +21,6 @@ use crate::process;
 use crate::results::Results;
 
 const PARTITIONS: usize = 1_000_000;
-const TOPIC_RESOURCE: i8 = 2;
 /// The load that is felt, or not.
 const CONNECTIONS: usize = 64;
 

@@ -16,7 +16,7 @@ use kafka_protocol::protocol::StrBytes;
 use testkit::client::{Client, check_error_code};
 use uuid::Uuid;
 
-use super::topics::config_change;
+use super::topics::{TOPIC_RESOURCE, config_change};
 use crate::fake_brokers::Broker;
 
 const KEY: &str = "retention.ms";
@@ -96,7 +96,8 @@ impl TopicWriter {
         self.change_count += 1;
         check_error_code(match kind {
             ChangeKind::Config => {
-                let resource = config_change(TOPIC, self.name.0.clone(), KEY, self.numbered(""));
+                let resource =
+                    config_change(TOPIC_RESOURCE, self.name.0.clone(), KEY, self.numbered(""));
                 let request =
                     IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
                 self.controller.call_api(&request).await?.responses[0].error_code

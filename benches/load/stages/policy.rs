@@ -12,7 +12,7 @@ use testkit::http;
 use super::BROKERS;
 use super::load::Bench;
 use super::scale;
-use super::topics::{CREATE_ONE_TOPIC, Create, config_change};
+use super::topics::{BROKER_RESOURCE, CREATE_ONE_TOPIC, Create, config_change};
 use crate::closed_loop::{LoadConfig, run_load};
 use crate::fake_brokers::start;
 use crate::plan::Workload;
@@ -27,7 +27,6 @@ const BATCH: Create = Create { topic_count: 1_000, partition_count: 1 };
 const CONNECTIONS: usize = 64;
 /// Loads with and without the rules alternate so many times, because the cluster grows with each.
 const ROUNDS: usize = 4;
-const BROKER_RESOURCE: i8 = 4;
 const SEVEN_DAYS_MS: &str = "604800000";
 
 pub(super) async fn measure_policy(
@@ -35,17 +34,27 @@ pub(super) async fn measure_policy(
     workload: &Workload,
     results: &mut Results,
 ) -> Result<()> {
-    measure_topic_creation(env, workload, results).await?;
+    let few_brokers = measure_topic_creation(env, workload, BROKERS).await?;
+    results.record(Subject::Yakt, "policy.create.1", few_brokers.one_in_flight);
+    results.record(Subject::Yakt, "policy.create.64", few_brokers.many_connections);
+    let fleet = measure_topic_creation(env, workload, workload.fleet_size).await?;
+    results.record(Subject::Yakt, "policy.create.64.fleet", fleet.many_connections);
     measure_violation_listing(env, workload, results).await
+}
+
+/// The time for a topic with the rules, divided by that without them.
+struct TimeRatios {
+    one_in_flight: f64,
+    many_connections: f64,
 }
 
 async fn measure_topic_creation(
     env: &Environment,
     workload: &Workload,
-    results: &mut Results,
-) -> Result<()> {
+    broker_count: i32,
+) -> Result<TimeRatios> {
     let (mut cluster, _fake_brokers) =
-        start(env, Subject::Yakt, 1, scale::LONG_SESSION_TIMEOUT, BROKERS).await?;
+        start(env, Subject::Yakt, 1, scale::LONG_SESSION_TIMEOUT, broker_count).await?;
     store_default_retention(&mut cluster).await?;
     let bench = Bench::new(&mut cluster, workload).await?;
     bench.run_load(1, 1, workload.warm_up_duration, CREATE_ONE_TOPIC).await?;
@@ -69,9 +78,7 @@ async fn measure_topic_creation(
         latencies.push(latency[1] / latency[0]);
         rates.push(rate[0] / rate[1]);
     }
-    results.record(Subject::Yakt, "policy.create.1", median(&latencies));
-    results.record(Subject::Yakt, "policy.create.64", median(&rates));
-    Ok(())
+    Ok(TimeRatios { one_in_flight: median(&latencies), many_connections: median(&rates) })
 }
 
 async fn measure_violation_listing(

@@ -105,6 +105,10 @@ pub(super) fn delete_request(names: impl Iterator<Item = String>) -> DeleteTopic
     DeleteTopicsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS)
 }
 
+/// Kafka's codes for the types of resources that have a configuration.
+pub(super) const TOPIC_RESOURCE: i8 = 2;
+pub(super) const BROKER_RESOURCE: i8 = 4;
+
 /// The part of IncrementalAlterConfigs that sets one key of a topic or a broker.
 pub(super) fn config_change(
     resource_type: i8,

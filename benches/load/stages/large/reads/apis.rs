@@ -12,10 +12,9 @@ use super::{NamedRead, Read};
 use crate::kafka_reader::encode_frame;
 use crate::results::Results;
 use crate::stages::large::LargeCluster;
-use crate::stages::topics;
+use crate::stages::topics::{self, TOPIC_RESOURCE};
 
-/// Kafka's codes for the resource type of topics, and for any value in a filter of ACLs.
-const TOPIC_RESOURCE: i8 = 2;
+/// Kafka's code for any value in a filter of ACLs.
 const ANY: i8 = 1;
 
 struct ReadList<'a> {
