@@ -22,12 +22,10 @@ pub fn unfenced_kafka_brokers(image: &Image) -> impl Iterator<Item = &BrokerRegi
     image.brokers().filter(|broker| !broker.fenced && !image.is_sessionless(broker.id))
 }
 
-/// The defaults that brokers apply to topics. Make it once for a request: each question then costs a few lookups.
+/// The defaults that brokers apply to topics. Each question costs a few lookups.
 pub struct BrokerValues<'a> {
     pub image: &'a Image,
     cluster_config: Option<&'a ConfigurationImage>,
-    /// The brokers that have a dynamic configuration.
-    broker_configs: BTreeMap<BrokerId, &'a ConfigurationImage>,
     files: Arc<ReportedFiles>,
     local_file: ConfigLayers<'a>,
     /// Whether the keys of the local file are what the operator has stated for the brokers, as for `yakt observe`.
@@ -51,11 +49,9 @@ impl<'a> BrokerValues<'a> {
 
     /// The defaults for a command, which knows no file.
     pub fn without_files(image: &'a Image) -> Self {
-        let config = |id| Some((id, image.config(&ConfigResource::broker(id))?));
         Self {
             image,
             cluster_config: image.config(&ConfigResource::cluster()),
-            broker_configs: image.brokers().filter_map(|broker| config(broker.id)).collect(),
             files: Arc::default(),
             local_file: ConfigLayers::default(),
             is_file_of_brokers: false,
@@ -68,7 +64,9 @@ impl<'a> BrokerValues<'a> {
         key: &'static ConfigKey,
         broker: BrokerId,
     ) -> Result<Option<Cow<'_, str>>, UnknownFile> {
-        let own_value = dynamic_value(key, |name| self.broker_configs.get(&broker)?.get(name));
+        let own_value = dynamic_value(key, |name| {
+            self.image.config_value(&ConfigResource::broker(broker), name)
+        });
         if let Some(text) = own_value.or_else(|| self.cluster_value(key)) {
             return Ok(Some(text.into()));
         }
