@@ -104,11 +104,12 @@ impl<'a> TopicValues<'a> {
         condition: impl Fn(&PolicyValue) -> bool,
     ) -> Option<&PolicyValue> {
         self.values_at(key).iter().find_map(|value| {
-            let is_same_as_retention = *value == PolicyValue::Number(SAME_AS_RETENTION);
-            let retention_key =
-                TOPIC[key].name.strip_prefix("local.").filter(|_| is_same_as_retention);
-            let applied_values =
-                retention_key.map_or(slice::from_ref(value), |name| self.values_by_name(name));
+            let applied_values = match TOPIC[key].name.strip_prefix("local.") {
+                Some(name) if *value == PolicyValue::Number(SAME_AS_RETENTION) => {
+                    self.values_by_name(name)
+                }
+                _ => slice::from_ref(value),
+            };
             applied_values.iter().find(|value| condition(value))
         })
     }
