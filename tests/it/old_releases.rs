@@ -32,8 +32,11 @@ fn assert_quorum_is_refused(old_program: &Path) {
     );
     assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     second.wait_for_response_text("/v1/topics", "later");
-    assert!(!upgraded.http_get("/v1/topics").contains("later"));
-    assert!(upgraded.http_request("GET", "/readyz", "").starts_with("HTTP/1.1 503"));
+    assert!(!upgraded.http_get("/v1/topics?consistent=false").contains("later"));
+    for path in ["/v1/topics", "/readyz"] {
+        let response = upgraded.http_request("GET", path, "");
+        assert!(response.starts_with("HTTP/1.1 503"), "{path}: {response}");
+    }
     assert!(upgraded.stop().contains(REMEDY));
 
     let doctor = yakt_command(roots[2].path(), &["doctor", "node.properties"]).output().unwrap();
