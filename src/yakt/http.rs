@@ -213,7 +213,7 @@ fn all_routes() -> Vec<Route> {
             .with_description("A summary of the cluster.")
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::cluster_quorum_snapshots::ClusterJson>(),
-        Route::get("/v1/health", Cluster(ApiKey::DescribeCluster, Describe), get(v1::cluster_health::get_health))
+        Route::get("/v1/health", Cluster(ApiKey::DescribeQuorum, Describe), get(v1::cluster_health::get_health))
             .with_read_rule(Unconfirmed)
             .with_description("The problems of the cluster, the most urgent ones first.")
             .with_response_type::<v1::cluster_health::ClusterHealthJson>(),
@@ -561,6 +561,7 @@ async fn request_middleware(
     };
     deferred_response::map(response, move |mut response| {
         response::set_state_headers(response.headers_mut(), stamp);
+        site_check::forbid_embedding(response.headers_mut());
         response
     })
 }

@@ -174,7 +174,7 @@ fn serve_file(
         (header::VARY, "accept-encoding"),
         (header::CONTENT_SECURITY_POLICY, POLICY),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        (header::REFERRER_POLICY, "no-referrer"),
+        (header::REFERRER_POLICY, "same-origin"),
     ];
     if headers.get(header::IF_NONE_MATCH).is_some_and(|etag| etag == tag.as_str()) {
         (StatusCode::NOT_MODIFIED, response_headers).into_response()

@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::connections::{BODY_BYTES_MAX, BODY_TIMEOUT};
 use super::response::HttpError;
+use super::unsupported_query_params::is_dry_run;
 use yakt_core::base::text::normalization::{self, DecodedText};
 
 /// The slowest transfer of a request body that counts as progress.
@@ -136,6 +137,13 @@ impl LenientFields {
             Some(Value::Object(fields)) => Ok(Self(fields.clone())),
             _ => Err(HttpError::bad_request("The record must have an object called fields.")),
         }
+    }
+
+    /// Whether a field of this object, or of an object in it, asks for a dry run.
+    pub(super) fn asks_for_dry_run(&self) -> bool {
+        let inner_fields = self.0.values().filter_map(Value::as_object).flatten();
+        let is_off = |value: &Value| value.is_null() || *value == false || *value == "false";
+        self.0.iter().chain(inner_fields).any(|(name, value)| is_dry_run(name) && !is_off(value))
     }
 
     /// The names of all fields.

@@ -5,20 +5,26 @@
 //! would have full access. So a browser has to call this node by a name that no other site can have. Other
 //! programs may use any name, for example that of a proxy or of a Kubernetes service. With https, the browser
 //! has compared the name with the certificate.
+//!
+//! A page cannot read a response of another site, but it can notice whether that is an error, and so probe for topics. So
+//! such a request is refused where the browser marks it, and all responses forbid a browser to embed them.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::http::uri::Authority;
-use axum::http::{Extensions, HeaderMap, Method, StatusCode};
+use axum::http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 
 use super::auth::authorization::ConnectionInfo;
+use super::query_parameters::parameters_of;
 use super::response::HttpError;
 use crate::system::sockets::host_name;
 use yakt_core::settings::Settings;
 
 const LOCALHOST: &str = "localhost";
+/// This page has no metadata, so alerts and dashboards may link to it.
+const CONSOLE_PATH: &str = "/";
 
 /// Refuses a request that comes, or may come, from a page of another site.
 pub(super) fn reject_cross_site_request(request: &Request) -> Result<(), HttpError> {
@@ -34,7 +40,35 @@ pub(super) fn reject_cross_site_request(request: &Request) -> Result<(), HttpErr
             return Err(HttpError::new(StatusCode::FORBIDDEN, text));
         }
     }
-    if is_browser(headers) { check_host_name(headers, request.extensions()) } else { Ok(()) }
+    if !is_browser(headers) {
+        return Ok(());
+    }
+    if may_come_from_other_site(request) && request.uri().path() != CONSOLE_PATH {
+        let text = "A page of another site may only link to the console. Type this address, or follow a link in the console.";
+        return Err(HttpError::new(StatusCode::FORBIDDEN, text));
+    }
+    check_host_name(headers, request.extensions())
+}
+
+/// Browsers name the sender only to https and to loopback addresses. Elsewhere [`forbid_embedding`] leaves a page one
+/// signal: whether a window that it has opened gets a download.
+fn may_come_from_other_site(request: &Request) -> bool {
+    let headers = request.headers();
+    if let Some(site) = header_text(headers, "sec-fetch-site") {
+        return !["same-origin", "none"].contains(&site);
+    }
+    let is_download =
+        parameters_of(request.uri()).any(|(name, value)| name == "format" && value == "csv");
+    let referrer = header_text(headers, "referer").and_then(|text| text.parse::<Uri>().ok());
+    let referrer_host = referrer.as_ref().and_then(Uri::authority).map(Authority::as_str);
+    is_download && referrer_host.is_none_or(|host| Some(host) != header_text(headers, "host"))
+}
+
+/// Adds the headers with which a browser keeps a response from the scripts, images and frames of other sites.
+pub(super) fn forbid_embedding(headers: &mut HeaderMap) {
+    const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
+    headers.insert(RESOURCE_POLICY, HeaderValue::from_static("same-origin"));
+    headers.insert(header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
 }
 
 /// Browsers always send the languages of their user, and no page can prevent that. Over plain HTTP they may
@@ -131,6 +165,32 @@ mod tests {
         let page = ("sec-fetch-site", "same-origin");
         assert_host_accepted("a-page.example", &[page, ("sec-fetch-mode", "cors")], false);
         assert_host_accepted("a-page.example", &[("origin", "http://a-page.example")], false);
+    }
+
+    #[test]
+    fn page_of_another_site_reaches_only_the_console() {
+        let (language, own_page) =
+            (("accept-language", "de"), ("referer", "http://10.0.0.1:5012/"));
+        let site = |value| vec![("sec-fetch-site", value)];
+        for (path, headers, is_accepted) in [
+            ("/v1/topics/a", site("cross-site"), false),
+            ("/v1/topics/a", site("same-site"), false),
+            ("/metrics", site("cross-site"), false),
+            ("/", site("cross-site"), true),
+            ("/v1/topics/a", site("same-origin"), true),
+            ("/v1/topics/a?format=csv", site("none"), true),
+            ("/v1/topics/a", vec![language], true),
+            ("/v1/topics/a?format=csv", vec![language], false),
+            ("/v1/topics/a?format=csv", vec![language, ("referer", "http://10.0.0.1/")], false),
+            ("/v1/topics/a?format=csv", vec![language, own_page], true),
+            ("/v1/topics/a?format=csv", vec![], true),
+        ] {
+            let request = Request::get(path).header("host", "10.0.0.1:5012");
+            let request =
+                headers.iter().fold(request, |it, (name, value)| it.header(*name, *value));
+            let result = reject_cross_site_request(&request.body(Body::empty()).unwrap());
+            assert_eq!(result.is_ok(), is_accepted, "{path} {headers:?}");
+        }
     }
 
     #[test]

@@ -113,16 +113,19 @@ impl QueryCheck {
     }
 
     fn dry_run_error(&self, path: &str, name: &str) -> HttpError {
-        HttpError::bad_request(
-            if self.parameters.iter().any(|parameter| parameter.name == DRY_RUN) {
-                format!("Nothing was done: the parameter is {DRY_RUN}, not {name}.")
-            } else {
-                format!(
-                    "Nothing was done: {path} has no dry run. /v1/plan says what a request of Kafka's would do."
-                )
-            },
-        )
+        if self.parameters.iter().any(|parameter| parameter.name == DRY_RUN) {
+            let text = format!("Nothing was done: the parameter is {DRY_RUN}, not {name}.");
+            return HttpError::bad_request(text);
+        }
+        no_dry_run_error(path)
     }
+}
+
+/// The error of a route that has no dry run, and is asked for one.
+pub(super) fn no_dry_run_error(path: &str) -> HttpError {
+    HttpError::bad_request(format!(
+        "Nothing was done: {path} has no dry run. /v1/plan says what a request of Kafka's would do."
+    ))
 }
 
 /// Why this parameter has no such value. The handlers judge numbers, times and flags.
@@ -161,7 +164,8 @@ pub(super) fn nearest_text<'a>(text: &str, names: impl IntoIterator<Item = &'a s
         .unwrap_or_default()
 }
 
-fn is_dry_run(name: &str) -> bool {
+/// Whether this is the name of a dry run in any spelling.
+pub(super) fn is_dry_run(name: &str) -> bool {
     let chars = name.chars().filter(char::is_ascii_alphanumeric);
     let normalized_name: String = chars.map(|character| character.to_ascii_lowercase()).collect();
     DRY_RUNS.contains(&normalized_name.as_str())

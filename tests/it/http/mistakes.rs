@@ -52,6 +52,41 @@ async fn write_that_only_kafka_offers_is_named() {
 }
 
 #[tokio::test]
+async fn dry_run_in_the_body_of_an_original_route_is_refused() {
+    let (_node, client) = Node::start_with_client().await;
+    for (in_envelope, in_record, status) in [
+        (r#""dry_run": true,"#, "", 400),
+        (r#""validateOnly": "yes","#, "", 400),
+        ("", r#""Dry-Run": 1,"#, 400),
+        (r#""dry_run": false,"#, "", 200),
+    ] {
+        let body = format!(
+            r#"{{{in_envelope} "name": "TopicRecord", "fields": {{{in_record} "name": "a"}}}}"#
+        );
+        assert_eq!(client.post("/create_topic", &body).await.status, status, "{body}");
+        assert_eq!(client.get("/v1/topics/a").await.status == 200, status == 200, "{body}");
+    }
+    let body = r#"{"brokerId": 1, "dry_run": true}"#;
+    let response = client.send_and_validate("DELETE", "/unregister_broker", body).await;
+    assert!(response.status == 400 && response.body.contains("has no dry run"), "{response:?}");
+}
+
+#[tokio::test]
+async fn page_of_another_site_cannot_tell_whether_a_topic_exists() {
+    let (node, client) = Node::start_with_client().await;
+    client.create_topic("payroll").await;
+    for path in ["/v1/topics/payroll", "/v1/topics/absent"] {
+        let site = [("Sec-Fetch-Site", "cross-site")];
+        assert_eq!(send_raw_request(node.address(), "GET", path, &site, "").await.status, 403);
+        // A browser does not send that header to other addresses without TLS.
+        let response = send_raw_request(node.address(), "GET", path, &[], "").await;
+        let policies =
+            ["Cross-Origin-Resource-Policy", "X-Frame-Options"].map(|it| response.header(it));
+        assert_eq!(policies, [Some("same-origin"), Some("DENY")], "{path}");
+    }
+}
+
+#[tokio::test]
 async fn refusal_before_the_body_says_that_the_connection_ends() {
     let (node, _client) = Node::start_with_client().await;
     let body = vec![b' '; 300_000];

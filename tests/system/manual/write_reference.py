@@ -317,7 +317,8 @@ SECTIONS = {
         "## Original API\n\nThese routes read and [write single records](../programs.md#the-original-endpoints). "
         "New programs should use `/v1` and Kafka's protocol. Each route that takes a broker's `internalUUID` also takes its id.\n\n"
         "A successful write has the field `warning` and the header `YAKt-Warning` if it has ignored an unknown field, if its topic has no partitions "
-        "or a gap in their ids, or if its reassignment waits for a broker that was registered over HTTP."
+        "or a gap in their ids, or if its reassignment waits for a broker that was registered over HTTP. These routes have no dry run, "
+        "and refuse a request for one."
     ),
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::{FromRequest, Request, State};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -25,6 +25,7 @@ use crate::http::history::node_lag::check_has_log;
 use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::query_warnings::QueryWarnings;
 use crate::http::response::{HttpError, JsonReply};
+use crate::http::unsupported_query_params::no_dry_run_error;
 use crate::http::v1::deltas::poll_scheduler::PollScheduler;
 use crate::http::v1::json_views;
 use crate::system::sockets;
@@ -161,9 +162,13 @@ impl FromRequest<Arc<HttpContext>> for LegacyRequest {
     type Rejection = Response;
 
     async fn from_request(request: Request, context: &Arc<HttpContext>) -> Result<Self, Response> {
+        let path = request.uri().path().to_owned();
         let (Extension(caller), Extension(scheduler), Extension(warning_headers), JsonObject(body)) =
             <(Extension<_>, Extension<_>, Extension<_>, JsonObject)>::from_request(request, context)
                 .await?;
+        if body.asks_for_dry_run() {
+            return Err(no_dry_run_error(&path).into_response());
+        }
         Ok(Self {
             context: context.clone(),
             caller,
