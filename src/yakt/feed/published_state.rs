@@ -36,7 +36,8 @@ pub struct PublishedState {
     pub successor: Option<SuccessorQuorum>,
     /// Which controllers have another metadata log of this cluster, and what to do: a sentence without its full stop.
     pub divergence: Option<Arc<str>>,
-    /// Whether a majority of the voters had another image at the same offset. Clients must not read this one then.
+    /// Whether a majority of the voters, or else the leader, had another image at the same offset. Clients must not read
+    /// this one then.
     pub has_wrong_image: bool,
     /// The voters that may have left the address of their first endpoint, with that address as `host:port`.
     pub outdated_addresses: Arc<BTreeSet<(BrokerId, String)>>,

@@ -263,7 +263,7 @@ impl HttpContext {
     pub(super) fn check_image(&self) -> Result<(), HttpError> {
         if self.published.borrow().has_wrong_image {
             let text =
-                "The metadata of this node differs from that of a majority of the controllers.";
+                "The metadata of this node differs from that of other controllers. Ask the leader.";
             return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text.to_owned()));
         }
         Ok(())

@@ -29,6 +29,8 @@ const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// A node whose last record is younger than this has had a leader a moment ago, so its reads wait this long for the next one.
 const ELECTION_WAIT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(25);
+/// `yakt status` reads these unconfirmed, also to report that the node's state is wrong.
+const STATUS_PATHS: [&str; 2] = ["/v1/cluster", "/v1/brokers"];
 const NO_ANSWER: &str = "The leader did not answer.";
 
 /// Whether a route waits for a confirmation if the request does not say.
@@ -74,6 +76,10 @@ impl ReadConfirmations {
         rule: ReadRule,
         request: &mut Request<B>,
     ) -> Result<(), HttpError> {
+        // `consistent=false` asks for a state that may be old, and not for one that is wrong.
+        if rule != ReadRule::Unconfirmed && !STATUS_PATHS.contains(&request.uri().path()) {
+            context.check_image()?;
+        }
         let requested = parameters_of(request.uri())
             .filter(|(name, _)| name == CONSISTENT)
             .map(|(_, value)| parse_consistent(&value) != Some(false))

@@ -76,7 +76,7 @@ async fn node_without_a_leader_shows_its_state_only_on_request() {
 }
 
 #[tokio::test]
-async fn node_with_a_wrong_image_shows_it_only_on_request() {
+async fn node_with_a_wrong_image_answers_only_for_the_status() {
     let (node, client) = Node::start_with_client().await;
     client.create_topic("Likes").await;
     assert_eq!(client.get("/readyz").await.status, 200);
@@ -89,7 +89,9 @@ async fn node_with_a_wrong_image_shows_it_only_on_request() {
             !LEADERLESS_ROUTES.contains(&path) || ["/readyz", "/v1/snapshots/0-0"].contains(&path);
         assert_eq!(is_refused, depends_on_image, "{path}: {response:?}");
     }
-    assert_eq!(client.get("/v1/topics/Likes?consistent=false").await.status, 200);
+    for (path, status) in [("/v1/topics/Likes", 503), ("/v1/cluster", 200), ("/v1/brokers", 200)] {
+        assert_eq!(client.get(&format!("{path}?consistent=false")).await.status, status, "{path}");
+    }
 }
 
 /// A leader that decides each confirmation at once, and whose answers each wait for a permit.

@@ -41,6 +41,20 @@ pub(crate) enum StateAgreement {
     NoMajority { end_offset: Offset, differing_voters: Vec<u64> },
 }
 
+impl StateAgreement {
+    /// Whether clients must not read this node's state. Without a majority the leader's state counts, because brokers
+    /// follow the leader, and a node that differs from any voter waits for one.
+    pub(crate) fn forbids_reads(&self, leader: Option<u64>) -> bool {
+        match self {
+            Self::NoDifference => false,
+            Self::Outvoted { .. } => true,
+            Self::NoMajority { differing_voters, .. } => {
+                leader.is_none_or(|leader| differing_voters.contains(&leader))
+            }
+        }
+    }
+}
+
 /// The hashes of this node and of the others.
 #[derive(Debug, Default)]
 pub(crate) struct StateHashes {
@@ -260,6 +274,14 @@ mod tests {
             assert_eq!(compare(&hashes, 5, &reports), expected, "{reports:?}");
             assert_eq!(hashes.is_outvoted(), matches!(expected, Outvoted { .. }));
         }
+    }
+
+    #[test]
+    fn without_a_majority_only_the_state_of_the_leader_is_read() {
+        let agreement = NoMajority { end_offset: 5, differing_voters: vec![2] };
+        let leaders = [Some(1), Some(2), Some(3), None];
+        assert_eq!(leaders.map(|it| agreement.forbids_reads(it)), [false, true, false, true]);
+        assert_eq!(leaders.map(|it| NoDifference.forbids_reads(it)), [false; 4]);
     }
 
     #[test]

@@ -100,8 +100,12 @@ pub(crate) async fn compare_states(
         }
         let local_id = identities.local_key().node_id;
         let agreement = hashes.compare(local_id, &identities.membership().voters(), Instant::now());
+        let leader = publisher.current_state().quorum.leader.map(|id| id.0 as u64);
+        let has_wrong_image = agreement.forbids_reads(leader);
+        if has_wrong_image != publisher.current_state().has_wrong_image {
+            publisher.edit_state(|state| state.has_wrong_image = has_wrong_image);
+        }
         if agreement != last_agreement {
-            publisher.edit_state(|state| state.has_wrong_image = hashes.is_outvoted());
             report_agreement(&identities, &last_agreement, &agreement);
             identities.exchange_signal().notify_one();
             last_agreement = agreement;
@@ -155,8 +159,8 @@ fn report_agreement(
             let difference = describe_difference(*end_offset, differing_voters);
             if is_new {
                 tracing::error!(
-                    "the controllers have different states, and no majority has the same one: {difference}. Start all \
-                     voters. If this remains, stop the controllers, compare their directories with yakt dump, and continue \
+                    "the controllers have different states, and no majority has the same one: {difference}. A node \
+                     that differs from the leader answers no reads. Start all voters. If this remains, stop the controllers, compare their directories with yakt dump, and continue \
                      with the right one with yakt recover"
                 );
             }

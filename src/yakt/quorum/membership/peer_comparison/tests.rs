@@ -106,6 +106,25 @@ fn leader_with_a_wrong_state_resigns_and_is_repaired_by_an_empty_directory() {
 }
 
 #[test]
+fn without_a_majority_the_node_that_differs_from_its_leader_refuses_reads() {
+    simulate_quorum(3, async |nodes, leader| {
+        let [follower, stopped] = [0, 1].map(|step| (leader + step) % 3 + 1);
+        nodes.stop(stopped).await;
+        let node = |id| nodes.quorum(id);
+        let batch = |name| next_batch(&node(leader), SystemClock::new().now(), &large_topic(name));
+        let (batch, other_batch) = (batch("orders"), batch("orderr"));
+        let offset = batch.next_offset();
+        nodes.propose(leader, batch, &other_batch);
+        let ids = [leader, follower];
+        ids.iter()
+            .for_each(|id| identities(&node(*id)).state_hashes().image_capture.request(offset));
+        wait_until("both know", || ids.iter().all(|id| !findings(&node(*id)).is_empty())).await;
+        let has_wrong_image = |id| node(id).0.publisher.current_state().has_wrong_image;
+        assert_eq!(ids.map(has_wrong_image), [false, true]);
+    });
+}
+
+#[test]
 fn nodes_hash_the_same_offset_while_the_log_grows() {
     simulate_quorum(3, async |nodes, leader| {
         let all_nodes = [1, 2, 3].map(|id| nodes.quorum(id));
