@@ -137,7 +137,7 @@ fn scram_quorum_forms_and_repairs_itself_on_a_host_with_several_addresses() {
 
 /// Apache's controllers cannot log in to each other with SCRAM before they have a leader. A single one needs no login.
 #[test]
-fn migration_to_kafka_quorum_warns_about_scram() {
+fn export_for_a_kafka_quorum_warns_about_scram() {
     let directory = temp_directory();
     let warns = |mechanism: &str, module: &str, controllers: &str| {
         let port = ports::allocate_port();
@@ -151,18 +151,14 @@ fn migration_to_kafka_quorum_warns_about_scram() {
              required username=ctl password=secret user_ctl=secret;\n"
         );
         std::fs::write(directory.path().join("c.properties"), file).unwrap();
-        let ids: Vec<_> = controllers.split(',').map(|controller| &controller[..1]).collect();
-        let migrate_to_kafka = ["hand-back", "c.properties", "--to", &ids.join(",")];
         let export = ["export", "-c", "c.properties", "--controllers", controllers, "-o", "out"];
-        [&migrate_to_kafka[..], &export].map(|args| {
-            let output = yakt_command(directory.path(), args).output().unwrap();
-            String::from_utf8_lossy(&output.stderr).contains("KAFKA-15513")
-        })
+        let output = yakt_command(directory.path(), &export).output().unwrap();
+        String::from_utf8_lossy(&output.stderr).contains("KAFKA-15513")
     };
     let three_voters = "4@a:9093,5@b:9093,6@c:9093";
-    assert_eq!(warns("SCRAM-SHA-512", "scram.ScramLoginModule", three_voters), [true; 2]);
-    assert_eq!(warns("SCRAM-SHA-512", "scram.ScramLoginModule", "4@a:9093"), [false; 2]);
-    assert_eq!(warns("PLAIN", "plain.PlainLoginModule", three_voters), [false; 2]);
+    assert!(warns("SCRAM-SHA-512", "scram.ScramLoginModule", three_voters));
+    assert!(!warns("SCRAM-SHA-512", "scram.ScramLoginModule", "4@a:9093"));
+    assert!(!warns("PLAIN", "plain.PlainLoginModule", three_voters));
 }
 
 /// As in Apache's documentation.

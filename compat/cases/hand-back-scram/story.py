@@ -2,6 +2,7 @@
 
 import os
 import subprocess
+from pathlib import Path
 
 from harness import ports
 from harness.node import YAKT
@@ -62,6 +63,11 @@ class ScramCluster(StockCluster):
             self.controllers[id] = Server(f"{self.name}-{id}", command, "Kafka Server started", os.environ)
             self.controllers[id].start(wait=False)
 
+    def restart_with(self, id: int, file: Path, text: str) -> None:
+        self.controllers[id].kill()
+        file.write_text(text)
+        self.controllers[id].start(wait=False)
+
     def create(self, topic: str) -> None:
         command = f"kafka-topics --bootstrap-server {self.at_brokers} --topic {topic}"
         until(f"{topic} is created", lambda: "Leader: 1" in self.tools(f"{command} --create", f"{command} --describe"))
@@ -79,7 +85,17 @@ def main() -> None:
         cluster.start_apache()
         cluster.brokers[1].wait_up()
         until("the new controllers follow", lambda: hand_back(path).returncode == 0)
-        say(f"hand-back warns of SCRAM: {'KAFKA-15513' in hand_back(path).stderr}")
+        file = Path(cluster.folder, "4001.properties")
+        text = file.read_text()
+        for mistake, wrong_text, reason in (
+            ("SCRAM", text + "\nsasl.mechanism.controller.protocol=SCRAM-SHA-512\n", "4001 logs in to other controllers with SCRAM"),
+            ("no authorizer", text.replace("authorizer.class.name=", "#"), "4001 lacks authorizer.class.name"),
+        ):
+            cluster.restart_with(4001, file, wrong_text)
+            until(f"hand-back finds {mistake}", lambda reason=reason: reason in hand_back(path).stderr)
+            say(f"hand-back to a controller with {mistake} exits with {hand_back(path, '--yes').returncode}")
+        cluster.restart_with(4001, file, text)
+        until("the new controllers follow again", lambda: hand_back(path).returncode == 0)
         done = hand_back(path, "--yes")
         note(done.stdout + done.stderr)
         say(f"hand-back exits with {done.returncode}")

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::Settings;
 use super::listeners::{parse_names, parse_protocols, protocol_of};
 use super::per_listener_keys::PerListenerKeys;
-use super::sasl::SaslKeys;
+use super::sasl::{OUTBOUND_MECHANISM, SaslKeys};
 use super::tls::{ClientAuth, TlsKeys};
 use crate::base::ids::SECURITY_PROTOCOLS;
 
@@ -51,18 +51,30 @@ impl ListenerSecurityKeys {
 pub fn of_broker(
     properties: &BTreeMap<String, String>,
 ) -> Result<(String, ListenerSecurityKeys), String> {
-    let text =
-        |key: &str| properties.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
-    let names = parse_names(text("controller.listener.names").unwrap_or("CONTROLLER"))?;
-    let map = text("listener.security.protocol.map").map(parse_protocols).transpose()?;
-    let name = names[0].clone();
-    let protocol = protocol_of(&name, map.as_ref(), &names).unwrap_or("PLAINTEXT");
+    let (name, protocol) = controller_listener(properties)?;
     let keys = ListenerSecurityKeys::read(
-        protocol,
+        &protocol,
         &PerListenerKeys::new(properties, &name),
         SaslKeys::to_dial,
     )?;
     Ok((name, keys))
+}
+
+/// Whether a node with these keys logs in at controllers with SCRAM. It needs none of the secret keys.
+pub fn controllers_log_in_by_scram(properties: &BTreeMap<String, String>) -> bool {
+    let is_plain = controller_listener(properties).is_ok_and(|(_, it)| !it.starts_with("SASL_"));
+    !is_plain
+        && properties.get(OUTBOUND_MECHANISM).is_some_and(|it| it.trim().starts_with("SCRAM-"))
+}
+
+/// The name and the protocol of the listener through which a node with these keys connects to controllers.
+fn controller_listener(properties: &BTreeMap<String, String>) -> Result<(String, String), String> {
+    let text =
+        |key: &str| properties.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
+    let names = parse_names(text("controller.listener.names").unwrap_or("CONTROLLER"))?;
+    let map = text("listener.security.protocol.map").map(parse_protocols).transpose()?;
+    let protocol = protocol_of(&names[0], map.as_ref(), &names).unwrap_or("PLAINTEXT");
+    Ok((names[0].clone(), protocol.to_owned()))
 }
 
 /// Works like `of_broker`, but for a file that Kafka's tools accept as `--command-config`, whose keys have no listener names.

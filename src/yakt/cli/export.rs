@@ -4,10 +4,14 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::hand_back::SCRAM_WARNING;
 use super::marks_confirmation::MarksConfirmation;
 use super::{NodeFile, block_on_multi_thread, load_settings, print_line, print_to_stderr};
 use crate::admin::inspect;
+
+/// Printed when a cluster that uses SCRAM migrates to more than one Apache Kafka controller.
+const SCRAM_WARNING: &str = "Warning: this cluster uses SCRAM. Kafka's controllers cannot elect a leader after \
+    all of them have stopped if they log in to each other with SCRAM (KAFKA-15513). The new controllers \
+    need PLAIN between them; brokers can keep SCRAM. See \"Migrate back with SCRAM\" in docs/migrate.md.";
 
 #[derive(Debug, Args)]
 pub(super) struct ExportArgs {

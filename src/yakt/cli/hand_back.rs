@@ -10,14 +10,14 @@ use super::list_entries::parse_number_entry;
 use super::marks_confirmation::MarksConfirmation;
 use super::{block_on, print_line, print_to_stderr};
 use crate::admin::migration;
-use yakt_core::api::yakt_only::NewController;
+use yakt_core::api::yakt_only::{MigrateToKafka, NewController};
+use yakt_core::rules::confirmation_code::confirmation_code;
+use yakt_core::rules::elections::marked_partitions::MarksWarning;
 use yakt_core::rules::policy::MIGRATION_WARNING;
 use yakt_core::settings::listeners::join;
 
-/// Printed when a cluster that uses SCRAM migrates to more than one Apache Kafka controller.
-pub(super) const SCRAM_WARNING: &str = "Warning: this cluster uses SCRAM. Kafka's controllers cannot elect a leader after \
-    all of them have stopped if they log in to each other with SCRAM (KAFKA-15513). The new controllers \
-    need PLAIN between them; brokers can keep SCRAM. See \"Migrate back with SCRAM\" in docs/migrate.md.";
+const MOVES_WARNING: &str = "Warning: the migration ends the running moves. Their copies continue without a \
+    throttle, and no others start. `yakt moves` shows them.";
 
 #[derive(Debug, Args)]
 pub(super) struct HandBackArgs {
@@ -36,25 +36,29 @@ pub(super) struct HandBackArgs {
 /// Shows the followers and what prevents the transfer, and transfers the quorum with `--yes`.
 pub(super) fn migrate_to_kafka(args: &HandBackArgs) -> anyhow::Result<()> {
     let controllers = args.cluster_options.bootstrap_controllers()?;
-    if args.to.len() > 1 && controllers.security.logs_in_by_scram() {
-        print_to_stderr(SCRAM_WARNING);
-    }
     block_on(async {
-        let code = args.confirmation.code();
-        let request = |is_agreed| {
-            migration::migrate_to_kafka(&controllers, args.to.clone(), is_agreed, code.clone())
-        };
-        let mut response = request(false).await?;
-        let mut marks_obstacle = None;
+        let check = MigrateToKafka { to: args.to.clone(), ..MigrateToKafka::default() };
+        let mut response = migration::migrate_to_kafka(&controllers, check.clone()).await?;
+        let mut obstacles =
+            migration::successor_obstacles(&controllers, &response.successors).await?;
         // The leader checks the marks again in the transfer, unless it runs 0.7.0 or an older release.
-        if let Some(warning) = migration::marked_partitions_warning(&controllers).await {
-            print_to_stderr(&format!("Warning: {}.", warning.text));
-            marks_obstacle = warning.obstacle(code.as_deref());
+        let marks = migration::marked_partitions_warning(&controllers).await;
+        if let Some(marks) = &marks {
+            print_to_stderr(&format!("Warning: {}.", marks.text));
         }
-        if args.yes && marks_obstacle.is_none() {
-            response = request(true).await?;
+        let (code, ends_moves) = (args.confirmation.code(), response.ends_moves);
+        obstacles.extend(if ends_moves {
+            print_to_stderr(MOVES_WARNING);
+            unconfirmed_moves(&args.to, marks.as_ref(), code.as_deref())
+        } else {
+            marks.as_ref().and_then(|marks| marks.obstacle(code.as_deref()))
+        });
+        if args.yes && obstacles.is_empty() {
+            let confirmed_marks = marks.map(|marks| marks.code);
+            let transfer = MigrateToKafka { is_agreed: true, confirmed_marks, ends_moves, ..check };
+            response = migration::migrate_to_kafka(&controllers, transfer).await?;
         }
-        response.obstacles.extend(marks_obstacle);
+        response.obstacles.extend(obstacles);
         print_line(&format_controllers(&response.successors))?;
         if response.has_topic_policy {
             print_to_stderr(&format!("Warning: {MIGRATION_WARNING}."));
@@ -65,12 +69,6 @@ pub(super) fn migrate_to_kafka(args: &HandBackArgs) -> anyhow::Result<()> {
             );
         }
         ensure!(response.obstacles.is_empty(), "{}", response.obstacles.join("; "));
-        if response.ends_moves {
-            print_line(
-                "The migration ends the decommission or rebalance: running moves continue without a throttle, \
-                 and no others start.",
-            )?;
-        }
         if !response.is_done {
             return print_line(
                 "No obstacles found. With --yes, these controllers become the quorum, and YAKt's never lead again.",
@@ -83,6 +81,21 @@ pub(super) fn migrate_to_kafka(args: &HandBackArgs) -> anyhow::Result<()> {
             leader.0
         ))
     })?
+}
+
+/// Why the migration stops while moves run, unless `confirmation` is the code. That code covers the marks too.
+fn unconfirmed_moves(
+    successors: &[i32],
+    marks: Option<&MarksWarning>,
+    confirmation: Option<&str>,
+) -> Option<String> {
+    let code = confirmation_code(&format!("moves {successors:?} {:?}", marks.map(|it| &it.code)));
+    (confirmation != Some(&code)).then(|| {
+        format!(
+            "moves are running. Wait for their end, or cancel them. To migrate in spite of the warnings, repeat the \
+             command with --confirm {code}"
+        )
+    })
 }
 
 fn format_controllers(successors: &[NewController]) -> String {

@@ -7,8 +7,8 @@ use yakt_core::rules::elections::marked_partitions::CONFIRMATION_VARIABLE;
 
 #[derive(Debug, Args)]
 pub(super) struct MarksConfirmation {
-    /// Migrate to Kafka's controllers although partitions have not recovered from an outage: the code printed below
-    /// their list. By default the value of YAKT_CONFIRM_MARKS.
+    /// Migrate to Kafka's controllers although partitions have not recovered from an outage, or moves run during
+    /// a hand-back: the code printed below the warnings. By default the value of YAKT_CONFIRM_MARKS.
     #[arg(long, value_name = "CODE")]
     confirm: Option<String>,
 }

@@ -14,8 +14,8 @@
 //!
 //! So this file checks beforehand everything that could keep the new controllers from leading: their ids, whether they
 //! have the whole log, their directory ids, listeners and supported features, and whether all YAKt nodes run a release
-//! that never takes the quorum back. Marked partitions are checked in the decision that transfers the quorum, so none can
-//! appear after the check.
+//! that never takes the quorum back. Marked partitions and moves are checked in the decision that transfers the quorum, so
+//! none can appear after the check.
 
 use serde::{Deserialize, Serialize};
 
@@ -25,16 +25,17 @@ use crate::base::ids::{BrokerId, Endpoint, Millis, ReplicaState, Voter};
 use crate::image::ControllerRegistration;
 use crate::rules::elections::marked_partitions::MarkedPartitions;
 use crate::rules::maintenance::demotions::Demotions;
-use crate::rules::stored_state::StoredState;
+use crate::rules::stored_state::{StoredState, move_removal};
 use crate::rules::{Decision, DecisionContext, policy};
 
 /// Most controllers in a request.
 const NEW_CONTROLLERS_MAX: usize = 15;
 /// A controller is up to date if it had the whole log within this time; it fetches twice a second.
 const CATCH_UP_TIMEOUT_MS: Millis = 3_000;
+const REPEAT_ADVICE: &str = "run yakt hand-back again to see them and their code, with the release of the active controller";
 
 /// The request: the new controllers.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct MigrateToKafka {
     /// The node ids of the controllers.
     pub to: Vec<i32>,
@@ -43,6 +44,9 @@ pub struct MigrateToKafka {
     /// The code of the marked partitions that the operator leaves to Kafka. Releases up to 0.7.0 neither send nor read it.
     #[serde(default)]
     pub confirmed_marks: Option<String>,
+    /// Whether the operator has confirmed that running moves lose their throttles.
+    #[serde(default)]
+    pub ends_moves: bool,
 }
 
 /// A new controller.
@@ -75,13 +79,18 @@ impl MigrateToKafka {
         if self.is_agreed && obstacles.is_empty() {
             obstacles.extend(self.unconfirmed_marks(ctx));
         }
+        let ends_moves = move_removal::has_operation(ctx.image);
+        if self.is_agreed && ends_moves && !self.ends_moves {
+            obstacles
+                .push(format!("the end of the running moves is not confirmed: {REPEAT_ADVICE}"));
+        }
         let is_done = self.is_agreed && obstacles.is_empty();
         let records = StoredState::of(ctx.image).migration_records();
         let decision = Decision::answer(YaktResponse::MigrationToKafka {
             successors,
             obstacles,
             is_done,
-            ends_moves: crate::rules::stored_state::move_removal::has_operation(ctx.image),
+            ends_moves,
             has_policy: policy::has_policy(ctx.image),
             ends_demotions: !Demotions::of(ctx.image).demoted_brokers().is_empty(),
         });
@@ -91,11 +100,8 @@ impl MigrateToKafka {
     /// The obstacle has no code, because the operator has not seen these marks, or has a command without `--confirm`.
     fn unconfirmed_marks(&self, ctx: &DecisionContext<'_>) -> Option<String> {
         let warning = MarkedPartitions::of(ctx.image).migration_warning()?;
-        warning.obstacle(self.confirmed_marks.as_deref()).map(|_| {
-            "the current marked partitions are not confirmed: run yakt hand-back again to see them and their code, \
-             with the release of the active controller"
-                .to_owned()
-        })
+        (warning.obstacle(self.confirmed_marks.as_deref()))
+            .map(|_| format!("the current marked partitions are not confirmed: {REPEAT_ADVICE}"))
     }
 
     fn general_migration_blockers(&self) -> Vec<String> {
@@ -255,7 +261,7 @@ mod tests {
     fn decide(fixture: &TestCluster, to: &[i32], is_agreed: bool) -> (Vec<String>, Vec<Voter>) {
         decide_request(
             fixture,
-            &MigrateToKafka { to: to.to_vec(), is_agreed, confirmed_marks: None },
+            &MigrateToKafka { to: to.to_vec(), is_agreed, ..Default::default() },
         )
     }
 
@@ -300,7 +306,12 @@ mod tests {
         };
         let is_transferred = |fixture: &TestCluster, code: Option<&str>| {
             let confirmed_marks = code.map(str::to_owned);
-            let request = MigrateToKafka { to: vec![41], is_agreed: true, confirmed_marks };
+            let request = MigrateToKafka {
+                to: vec![41],
+                is_agreed: true,
+                confirmed_marks,
+                ends_moves: false,
+            };
             let (obstacles, voters) = decide_request(fixture, &request);
             assert_eq!(obstacles.concat().contains("are not confirmed"), voters.is_empty());
             !voters.is_empty()
@@ -315,12 +326,31 @@ mod tests {
     }
 
     #[test]
+    fn running_moves_need_a_confirmation() {
+        let cluster = crate::base::ids::ConfigResource::cluster();
+        let fixture = cluster_fixture().with_config(cluster, "yakt.decommission", "1");
+        for ends_moves in [false, true] {
+            let request =
+                MigrateToKafka { to: vec![41], is_agreed: true, confirmed_marks: None, ends_moves };
+            let decision = request.decide(&fixture.decision_context(0));
+            let response = format!("{:?}", decision.response);
+            assert_eq!(response.contains("moves is not confirmed"), !ends_moves);
+            assert_eq!(decision.new_controllers.len(), usize::from(ends_moves));
+        }
+    }
+
+    #[test]
     fn the_migration_ends_all_demotions() {
         let cluster = crate::base::ids::ConfigResource::cluster;
         let fixture = cluster_fixture().with_config(cluster(), "yakt.demoted.1", "true");
         let mut fixture = fixture.with_config(cluster(), "yakt.demoted.2", "returning");
-        let decision = MigrateToKafka { to: vec![41], is_agreed: true, confirmed_marks: None }
-            .decide(&fixture.decision_context(0));
+        let decision = MigrateToKafka {
+            to: vec![41],
+            is_agreed: true,
+            confirmed_marks: None,
+            ends_moves: true,
+        }
+        .decide(&fixture.decision_context(0));
         let response = fixture.apply_decision(decision);
         assert!(matches!(response, YaktResponse::MigrationToKafka { ends_demotions: true, .. }));
         assert!(Demotions::of(&fixture.image).brokers().is_empty());

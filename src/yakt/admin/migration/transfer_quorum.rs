@@ -37,16 +37,12 @@ pub(crate) struct MigrationOutcome {
     pub ends_demotions: bool,
 }
 
-/// Asks the leader what prevents a migration to these controllers, and with `is_agreed` to transfer the
-/// quorum. `confirmed_marks`: the code of the marked partitions, if there are any.
+/// Asks the leader what prevents a migration, and to transfer the quorum if the request says so.
 pub(crate) async fn migrate_to_kafka(
     controllers: &BootstrapControllers,
-    to: Vec<i32>,
-    is_agreed: bool,
-    confirmed_marks: Option<String>,
+    request: MigrateToKafka,
 ) -> Result<MigrationOutcome> {
-    let request = YaktRequest::MigrateToKafka(MigrateToKafka { to, is_agreed, confirmed_marks });
-    match send_to_cluster(controllers, &request).await? {
+    match send_to_cluster(controllers, &YaktRequest::MigrateToKafka(request)).await? {
         YaktResponse::MigrationToKafka {
             successors,
             obstacles,

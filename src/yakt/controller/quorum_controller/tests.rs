@@ -254,7 +254,7 @@ fn migrating_leader() -> Leader {
     leader.send_request(Box::new(YaktRequest::MigrateToKafka(MigrateToKafka {
         to: vec![41],
         is_agreed: true,
-        confirmed_marks: None,
+        ..MigrateToKafka::default()
     })));
     leader.send_request(producer_ids_request(&fixture));
     assert_eq!(
