@@ -190,6 +190,8 @@ with_defaults! {
         pub yakt_http_metrics_listeners: Vec<HttpListener> = Vec::new(),
         /// `ssl.*` of the `https://` listeners, if there are any.
         pub yakt_http_tls: Option<TlsKeys> = None,
+        /// The mechanisms whose logins HTTP accepts.
+        pub http_mechanisms: BTreeSet<sasl::Mechanism> = BTreeSet::new(),
         /// `yakt.http.writes`: whether HTTP accepts writes; by default only plain HTTP on loopback. See
         /// [`Self::takes_writes`].
         pub yakt_http_writes: bool = true,

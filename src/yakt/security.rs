@@ -45,7 +45,7 @@ use yakt_core::base::metrics::RaftChannelMetrics;
 use yakt_core::observations::node_findings::NodeFindings;
 use yakt_core::settings::per_listener_keys::PerListenerKeys;
 use yakt_core::settings::sasl::oauth::OauthKeys;
-use yakt_core::settings::sasl::{OutboundLogin, SaslKeys};
+use yakt_core::settings::sasl::{Mechanism, OutboundLogin, SaslKeys};
 use yakt_core::settings::tls::TlsKeys;
 use yakt_core::settings::{Settings, listener_security};
 
@@ -214,9 +214,12 @@ impl ConnectionSecurity {
         }
     }
 
-    /// Whether a connection to others logs in with SCRAM.
-    pub(crate) fn logs_in_by_scram(&self) -> bool {
-        self.at(&self.0.default_listener).sasl.is_some_and(|keys| keys.logs_in_by_scram())
+    /// The mechanism with which a connection to others logs in, if it is SCRAM.
+    pub(crate) fn scram_mechanism(&self) -> Option<Mechanism> {
+        match self.at(&self.0.default_listener).sasl?.outbound {
+            Some(OutboundLogin::Password(mechanism, _)) if mechanism.is_scram() => Some(mechanism),
+            _ => None,
+        }
     }
 
     /// The security of the listener with this name, or of the first one if the name is unknown.

@@ -1,13 +1,16 @@
-//! The `https://` listeners in `yakt.http.listeners`: their certificate, their trust store, and who may write
-//! through them.
+//! The `https://` listeners in `yakt.http.listeners`: their certificate, their trust store, who can log in, and who
+//! may write through them.
 //!
 //! Their keys are those of a listener with the name `https`, so `listener.name.https.ssl.keystore.location`
 //! takes precedence over `ssl.keystore.location`. If neither is set, the value of the first controller
 //! listener with TLS applies.
 
+use std::collections::BTreeSet;
+
 use super::Settings;
 use super::listeners::HttpListener;
 use super::per_listener_keys::PerListenerKeys;
+use super::sasl::{self, Mechanism};
 use super::tls::{ClientAuth, TlsKeys};
 
 const LISTENER: &str = "https";
@@ -58,6 +61,29 @@ pub(super) fn read_tls_keys(settings: &Settings) -> Result<Option<TlsKeys>, Stri
     Ok(Some(keys))
 }
 
+/// The mechanisms whose logins HTTP accepts: those of the controller listeners, and SCRAM if it is enabled for `https`.
+/// A stored password of any other mechanism may have been retired with it. The error is one sentence.
+pub(super) fn read_mechanisms(settings: &Settings) -> Result<BTreeSet<Mechanism>, String> {
+    let logins = settings.listener_security.values().filter_map(|keys| keys.sasl.as_ref());
+    let mut mechanisms: BTreeSet<_> =
+        logins.flat_map(|keys| &keys.enabled).map(|enabled| enabled.mechanism).collect();
+    let listener_keys = PerListenerKeys::new(&settings.given, LISTENER);
+    // The key without a listener's name can be a leftover that all controller listeners override.
+    if listener_keys.alone(sasl::ENABLED).is_none_or(str::is_empty) {
+        return Ok(mechanisms);
+    }
+    for mechanism in sasl::enabled_mechanisms(&listener_keys)? {
+        if mechanisms.insert(mechanism) && !mechanism.is_scram() {
+            return Err(format!(
+                "{}: {} must be enabled at a controller listener, because HTTP takes its users from there",
+                listener_keys.name(sasl::ENABLED),
+                mechanism.name()
+            ));
+        }
+    }
+    Ok(mechanisms)
+}
+
 /// Fills in unset keys from another listener.
 fn apply_fallback(keys: TlsKeys, fallback: &TlsKeys, is_set: impl Fn(&str) -> bool) -> TlsKeys {
     let fallback = fallback.clone();
@@ -106,8 +132,10 @@ impl Settings {
 
     /// Whether the HTTPS listeners use this key.
     pub(super) fn is_https_key(&self, key: &str) -> bool {
-        let key = key.strip_prefix("listener.name.https.").unwrap_or(key);
-        self.yakt_http_tls.is_some() && (key.starts_with("ssl.") || key == LOGIN_DELAY_KEY)
+        let own_key = key.strip_prefix("listener.name.https.");
+        let key = own_key.unwrap_or(key);
+        own_key == Some(sasl::ENABLED)
+            || self.yakt_http_tls.is_some() && (key.starts_with("ssl.") || key == LOGIN_DELAY_KEY)
     }
 }
 
@@ -175,6 +203,36 @@ mod tests {
             ("S://:2,M://:3", "", ClientAuth::Requested),
         ] {
             assert_eq!(client_auth(listeners, extra_line), expected, "{listeners} {extra_line}");
+        }
+    }
+
+    #[test]
+    fn http_has_the_mechanisms_of_the_listeners_and_its_own() {
+        let mechanisms = |line: &str| {
+            let text = format!(
+                "listeners=C://:2\ncontroller.listener.names=C\nlistener.security.protocol.map=C:SASL_PLAINTEXT\n\
+                 listener.name.c.sasl.enabled.mechanisms=PLAIN\nsasl.mechanism.controller.protocol=PLAIN\n\
+                 listener.name.c.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule \
+                 required username=a password=a user_a=a;\n{line}"
+            );
+            let settings = parse_settings(&text).map_err(|error| error.to_string())?;
+            Ok(settings.http_mechanisms.iter().map(|it| it.name()).collect::<Vec<_>>().join(","))
+        };
+        let key = "listener.name.https.sasl.enabled.mechanisms";
+        for (line, expected) in [
+            ("sasl.enabled.mechanisms=SCRAM-SHA-512".to_owned(), "PLAIN"),
+            (format!("{key}="), "PLAIN"),
+            (format!("{key}=SCRAM-SHA-512"), "PLAIN,SCRAM-SHA-512"),
+            (format!("{key}=SCRAM-SHA-256, PLAIN"), "PLAIN,SCRAM-SHA-256"),
+        ] {
+            assert_eq!(mechanisms(&line), Ok::<_, String>(expected.to_owned()), "{line}");
+        }
+        for (value, reason) in [
+            ("OAUTHBEARER", "must be enabled at a controller"),
+            ("scram-sha-512", "must be written"),
+        ] {
+            let error = mechanisms(&format!("{key}={value}")).unwrap_err();
+            assert!(error.starts_with(key) && error.contains(reason), "{error}");
         }
     }
 

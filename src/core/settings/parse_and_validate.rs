@@ -83,6 +83,7 @@ impl Settings {
         self.listener_security =
             listener_security::read_all_listeners(self).map_err(anyhow::Error::msg)?;
         self.yakt_http_tls = https::read_tls_keys(self).map_err(anyhow::Error::msg)?;
+        self.http_mechanisms = https::read_mechanisms(self).map_err(anyhow::Error::msg)?;
         Ok(())
     }
 

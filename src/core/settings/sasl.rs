@@ -58,6 +58,11 @@ impl Mechanism {
         Self::ALL.into_iter().find(|mechanism| mechanism.name() == name)
     }
 
+    /// Whether its passwords are those in the metadata.
+    pub fn is_scram(self) -> bool {
+        matches!(self, Self::ScramSha256 | Self::ScramSha512)
+    }
+
     /// The login module of its JAAS entries.
     pub(super) fn login_module(self) -> &'static str {
         match self {
@@ -138,10 +143,7 @@ impl fmt::Debug for LoginCredentials {
 impl SaslKeys {
     /// Whether connections to controllers log in with SCRAM.
     pub fn logs_in_by_scram(&self) -> bool {
-        matches!(
-            self.outbound,
-            Some(OutboundLogin::Password(Mechanism::ScramSha256 | Mechanism::ScramSha512, _))
-        )
+        matches!(self.outbound, Some(OutboundLogin::Password(mechanism, _)) if mechanism.is_scram())
     }
 
     /// Reads the keys of a SASL listener. `is_outbound`: this node connects to other controllers through it. The
@@ -258,7 +260,9 @@ impl EnabledMechanism {
 }
 
 /// `sasl.enabled.mechanisms`, each once.
-fn enabled_mechanisms(listener_keys: &PerListenerKeys<'_>) -> Result<Vec<Mechanism>, String> {
+pub(super) fn enabled_mechanisms(
+    listener_keys: &PerListenerKeys<'_>,
+) -> Result<Vec<Mechanism>, String> {
     let mut mechanisms = Vec::new();
     let configured_value = listener_keys.get(ENABLED);
     for name in list(configured_value.unwrap_or(KERBEROS)) {

@@ -64,8 +64,11 @@ pub(super) fn run_observe(args: &ObserveArgs, log: &StderrLog) -> Result<()> {
 fn observer_settings(args: &ObserveArgs, controllers: &BootstrapControllers) -> Result<Settings> {
     let inherited =
         inherited_keys(controllers)?.into_iter().map(|(key, value)| format!("{key}={value}"));
-    let keys =
-        DEFAULTS.map(str::to_owned).into_iter().chain(inherited).chain(args.overrides.clone());
+    // The observer has no listener. Its own login shows a mechanism that the controllers have enabled.
+    let mechanism = (controllers.security.scram_mechanism())
+        .map(|it| format!("listener.name.https.sasl.enabled.mechanisms={}", it.name()));
+    let defaults = DEFAULTS.map(str::to_owned).into_iter().chain(mechanism);
+    let keys = defaults.chain(inherited).chain(args.overrides.clone());
     let settings = Settings::load(
         None,
         [],

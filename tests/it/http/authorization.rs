@@ -121,6 +121,27 @@ async fn logins_without_an_authorizer_admit_users_on_loopback() {
 }
 
 #[tokio::test]
+async fn stored_password_needs_an_enabled_mechanism() {
+    let own_key = "listener.name.https.sasl.enabled.mechanisms";
+    for (lines, status) in [
+        (format!("{own_key}="), 401),
+        (format!("{own_key}=SCRAM-SHA-512"), 401),
+        (format!("{own_key}=SCRAM-SHA-256"), 200),
+        (format!("{own_key}=\nsasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256"), 200),
+    ] {
+        let settings = settings_from_lines(&format!("{AUTHORIZED}{lines}"));
+        let node = Node::with_settings(|config| *config = settings).await;
+        set_password(&node, "root", "retired").await;
+        for (password, status) in [("retired", status), ("r", 200)] {
+            let response =
+                send_as_user(&node, ("root", password), "GET", "/v1/snapshots", "").await;
+            assert_eq!(response.status, status, "{lines} {password}");
+        }
+        assert_eq!(send_as_operator(&node, "GET", "/v1/snapshots", "").await.status, 200);
+    }
+}
+
+#[tokio::test]
 async fn observer_is_open_on_loopback_only_if_it_has_no_login() {
     for (observer_logs_in, status) in [(false, 200), (true, 401)] {
         let (context, _published) = follower_context_with_settings(Arc::new(NoLeader), |config| {

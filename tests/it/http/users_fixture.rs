@@ -10,12 +10,13 @@ use yakt_core::settings::Settings;
 use super::node::Node;
 use crate::requests::{self, ALLOW, CLUSTER, TOPIC};
 
-/// This configuration enables the authorizer and SASL/PLAIN. The users are `root` (a super user) and `nobody`.
+/// This configuration enables the authorizer, SASL/PLAIN, and SCRAM for HTTP. The users are `root` (a super user) and `nobody`.
 pub(crate) const AUTHORIZED: &str = "\
     authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\n\
     super.users=User:root\n\
     listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT\n\
     sasl.enabled.mechanisms=PLAIN\n\
+    listener.name.https.sasl.enabled.mechanisms=SCRAM-SHA-256\n\
     sasl.mechanism.controller.protocol=PLAIN\n\
     listener.name.controller.plain.sasl.jaas.config=\
     org.apache.kafka.common.security.plain.PlainLoginModule required username=root password=r user_root=r user_nobody=n;\n";

@@ -1,6 +1,6 @@
 //! Checks the header `Authorization`. A Basic password is compared with the PLAIN users of the Kafka
-//! listeners and with the SCRAM credentials of the published image. A Bearer token is checked like one for
-//! OAUTHBEARER. The operator's token can stand in either place.
+//! listeners, and with the stored credentials of the enabled SCRAM mechanisms. A Bearer token is checked like one
+//! for OAUTHBEARER. The operator's token can stand in either place.
 //!
 //! Deriving a SCRAM key takes milliseconds by design, and programs send their password with each request. So
 //! a successful login is remembered until the credential changes. Keys are derived one at a time on a
@@ -33,7 +33,7 @@ use yakt_core::image::Image;
 use yakt_core::records::UserScramCredentialRecord;
 use yakt_core::rules::access::derive_scram_keys::{ITERATIONS, ScramHash};
 use yakt_core::settings::Settings;
-use yakt_core::settings::sasl;
+use yakt_core::settings::sasl::Mechanism;
 
 /// Maximum number of users whose logins are remembered: one for each connection of a listener.
 const CACHED_LOGINS_MAX: usize = CONNECTIONS_MAX;
@@ -41,6 +41,8 @@ const CACHED_LOGINS_MAX: usize = CONNECTIONS_MAX;
 const LOGGED_NAME_LENGTH_MAX: usize = 100;
 /// The salt for users that have none: a wrong name takes as long as a wrong password.
 const DUMMY_SALT: &[u8] = b"whoever has no password has this";
+const SCRAM_MECHANISMS: [(Mechanism, ScramHash); 2] =
+    [(Mechanism::ScramSha256, ScramHash::Sha256), (Mechanism::ScramSha512, ScramHash::Sha512)];
 
 /// Checks logins, remembers successful ones, and logs failures.
 pub(crate) struct HttpAuthenticator {
@@ -136,8 +138,7 @@ impl HttpAuthenticator {
                 if let Some(credential) = self.verify_password(context, &user, &password).await {
                     return Ok(UserLogin { principal: format!("User:{user}"), credential });
                 }
-                let user: String = user.chars().take(LOGGED_NAME_LENGTH_MAX).collect();
-                (LoginFailure::Credentials, format!("unknown user {user:?} or wrong password"))
+                (LoginFailure::Credentials, describe_wrong_password(context, &user))
             }
             Ok(AuthorizationHeader::Token(token)) => {
                 match self.token_validator.principal(&token, context.clock.now()).await {
@@ -255,6 +256,24 @@ impl HttpAuthenticator {
     }
 }
 
+/// The reason for the log. A client learns less, because it must not find out which users exist.
+fn describe_wrong_password(context: &HttpContext, user: &str) -> String {
+    let state = context.current_state();
+    let unused_mechanism = SCRAM_MECHANISMS.into_iter().find(|(mechanism, hash)| {
+        !context.settings.http_mechanisms.contains(mechanism)
+            && state.image.scram_credential(*hash as i8, user).is_some()
+    });
+    let hint = unused_mechanism.map(|(mechanism, _)| {
+        format!(
+            ". Its password for {} was not tried, because neither a controller listener nor \
+             listener.name.https.sasl.enabled.mechanisms enables that mechanism",
+            mechanism.name()
+        )
+    });
+    let user: String = user.chars().take(LOGGED_NAME_LENGTH_MAX).collect();
+    format!("unknown user {user:?} or wrong password{}", hint.unwrap_or_default())
+}
+
 /// The part of a header that is meant as the operator's token. It may also be the user name, which would otherwise be
 /// logged as an unknown one.
 fn operator_token_text(header: &HeaderValue) -> Option<String> {
@@ -299,13 +318,15 @@ fn find_matching_credential(
     password: &Secret,
 ) -> Option<MatchedCredential> {
     let logins = settings.listener_security.values().filter_map(|security| security.sasl.as_ref());
-    let plain_logins = logins.filter_map(|keys| keys.of(sasl::Mechanism::Plain));
+    let plain_logins = logins.filter_map(|keys| keys.of(Mechanism::Plain));
     let mut passwords = plain_logins.filter_map(|plain_login| plain_login.users.get(user));
     if passwords.any(|expected| is_same_password(expected, password)) {
         return Some(MatchedCredential::Fixed);
     }
-    let credentials =
-        ScramHash::ALL.map(|mechanism| verify_scram_password(image, mechanism, user, password));
+    let credentials = SCRAM_MECHANISMS.map(|(mechanism, hash)| {
+        let is_enabled = settings.http_mechanisms.contains(&mechanism);
+        is_enabled.then(|| verify_scram_password(image, hash, user, password)).flatten()
+    });
     credentials.into_iter().flatten().next().map(Arc::new).map(MatchedCredential::Scram)
 }
 
@@ -380,7 +401,8 @@ mod tests {
             ScramHash::Sha512.credential("a", b"salt".to_vec(), &salted_password, 4096)
         };
         let mut fixture = TestCluster::new();
-        let settings = Settings::default();
+        let settings =
+            Settings { http_mechanisms: [Mechanism::ScramSha512].into(), ..Settings::default() };
         fixture.write_records([Record::from(scram_credential("old"))]);
         let verify = |image: &Image, password: &str| {
             find_matching_credential(image, &settings, "a", &password.as_bytes().to_vec().into())
