@@ -23,6 +23,7 @@ mod broker_notes;
 mod broker_problems;
 mod controller_problems;
 mod diagnosis;
+mod duplicate_brokers;
 mod election_waits;
 mod evidence;
 mod moved_controller;

@@ -4,6 +4,7 @@
 pub mod broker_files;
 pub mod broker_listeners;
 pub mod broker_measurement;
+pub mod broker_processes;
 mod ended_processes;
 pub mod explanation;
 mod failed_logins;
@@ -18,6 +19,7 @@ use std::sync::{Arc, Mutex};
 
 use self::broker_listeners::BrokerListeners;
 use self::broker_measurement::BrokerMeasurement;
+use self::broker_processes::BrokerProcesses;
 use self::ended_processes::EndedProcesses;
 use self::failed_logins::FailedLogins;
 use self::node_findings::NodeFindings;
@@ -60,6 +62,7 @@ pub struct NodeObservations {
     pub broker_measurement: Mutex<Option<BrokerMeasurement>>,
     /// The running brokers whose files name the controllers of another quorum that runs.
     pub brokers_of_other_quorums: Mutex<Vec<BrokerId>>,
+    pub broker_processes: BrokerProcesses,
     pub ended_processes: EndedProcesses,
     /// The principals whose broker requests were accepted, and those whose requests the ACLs denied.
     pub broker_logins: BrokerLogins,

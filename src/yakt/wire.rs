@@ -22,6 +22,7 @@
 //! | [`pending_request`] [`outcome`] | a request in flight; the format of its response |
 //! | [`broker_watch`] | notices that the process of a broker has ended |
 //! | [`envelope`] | requests that brokers forward for their clients |
+//! | `misdirected_brokers` | sends a broker of another cluster to its own controllers |
 //! | [`context`] | the interfaces to other modules |
 //! | [`metadata_fetch`] | Fetch and FetchSnapshot, answered by `feed` |
 //! | [`memory_budget`] [`rejection_log`] | memory that connections share; the log of rejected connections |
@@ -49,6 +50,7 @@ pub(crate) mod listener;
 pub(crate) mod auto_create_missing_topics;
 mod internal_topic_requests;
 pub(crate) mod metadata_fetch;
+mod misdirected_brokers;
 mod classify_request;
 pub(crate) mod outcome;
 pub(crate) mod read_requests;

@@ -1,4 +1,5 @@
-//! Controllers on copied directories send no broker to the original cluster, and the original names a cloned broker.
+//! Controllers on copied directories send no broker to the original cluster. A cloned broker does not change the
+//! original, whose status names it.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -6,22 +7,26 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
-use kafka_protocol::messages::{FetchRequest, FetchResponse, UnregisterBrokerRequest};
+use kafka_protocol::messages::{
+    AllocateProducerIdsRequest, AlterPartitionRequest, AssignReplicasToDirsRequest,
+    EnvelopeRequest, FetchRequest, FetchResponse, UnregisterBrokerRequest,
+};
+use kafka_protocol::protocol::Request;
 use testkit::node::{CLUSTER, Node, decode_response_body, encode_request, three_voter_configs};
 use testkit::ports::free_address;
 use tokio::runtime::Runtime;
-use yakt_core::base::ids::{BrokerId, METADATA_TOPIC_ID, Uuid};
+use yakt_core::base::ids::{BrokerId, METADATA_TOPIC_ID, Uuid, base64};
 
 use crate::binary::{YAKT, start_standalone, successful_stdout, temp_directory, yakt_command};
 use crate::http::broker_configs::{FILE, describe_configs_body, serve_bodies};
 use crate::remedies::{wait_for_remedy, wait_until};
-use crate::requests::broker_registration;
+use crate::requests::{broker_registration, create_topic_request, delete_topic_request};
 
 /// The first version whose response has the address of the leader.
 const FETCH_VERSION: i16 = 17;
 
 /// The response to a new broker that knows this epoch; `None` if the node closes the connection.
-fn fetch(node: &Node, epoch: i32) -> Option<FetchResponse> {
+pub(crate) fn fetch(node: &Node, epoch: i32) -> Option<FetchResponse> {
     let partition = FetchPartition::default().with_current_leader_epoch(epoch);
     let topic = FetchTopic::default()
         .with_topic_id(METADATA_TOPIC_ID)
@@ -152,4 +157,101 @@ fn other_addresses_in_the_file_of_a_broker_leave_the_cluster_healthy() {
     let text = successful_stdout(output.unwrap()).split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(text.contains(note) && text.ends_with("Cluster is healthy."), "{text}");
     assert_eq!(node.stop().matches("does not match the voters").count(), 1);
+}
+
+const NOT_CONTROLLER: i16 = 41;
+
+/// One connection of a client with an id of one character.
+struct Channel(TcpStream, u8);
+
+impl Channel {
+    fn open(node: &Node, client_id: u8) -> Self {
+        Self(TcpStream::connect(node.kafka_address()).unwrap(), client_id)
+    }
+
+    fn send<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
+        let frame = encode_request(request, version);
+        let frame = [&frame[..8], &[0, 1, self.1], &frame[16..]].concat();
+        self.0.write_all(&[&(frame.len() as u32).to_be_bytes()[..], &frame].concat()).unwrap();
+        let mut length = [0; 4];
+        self.0.read_exact(&mut length).unwrap();
+        let mut response = vec![0; u32::from_be_bytes(length) as usize];
+        self.0.read_exact(&mut response).unwrap();
+        decode_response_body(response.into(), version)
+    }
+
+    fn forward_deletion(&mut self, topic: &str) -> i16 {
+        let envelope = EnvelopeRequest::default()
+            .with_request_data(encode_request(&delete_topic_request(topic), 6))
+            .with_request_principal(Some(b"\0\0\x05User\x02a\0\0"[..].into()))
+            .with_client_host_address(vec![127, 0, 0, 1].into());
+        self.send(&envelope, 0).error_code
+    }
+}
+
+#[test]
+fn broker_changes_nothing_until_it_returns_with_a_refused_request() {
+    let root = temp_directory();
+    let node = start_controller_at(root.path(), &free_address());
+    let epoch =
+        node.start_broker(&broker_registration(1, CLUSTER, Uuid::from_u128(1))).broker_epoch;
+    let create = |client_id, name| {
+        let response = Channel::open(&node, client_id).send(&create_topic_request(name, 1, 1), 7);
+        response.topics[0].error_code
+    };
+    // A client with a broker's id is no broker.
+    assert_eq!(["a", "b", "c"].map(|name| create(b'1', name)), [0; 3]);
+    let topic_count = || node.get_json("/v1/cluster")["topics"].clone();
+
+    // A clone does not return, and a real broker returns with any of its requests.
+    for (client_id, topic) in [(b'1', "a"), (b'1', "b"), (b'2', "a")] {
+        assert_eq!(Channel::open(&node, client_id).forward_deletion(topic), NOT_CONTROLLER);
+    }
+    assert_eq!(topic_count(), 3);
+    let mut channel = Channel::open(&node, b'1');
+    assert_eq!(["a", "c"].map(|topic| channel.forward_deletion(topic)), [0, 0]);
+    assert_eq!(topic_count(), 1);
+    assert_eq!(Channel::open(&node, b'x').forward_deletion("b"), 0);
+
+    let channel = || Channel::open(&node, b'1');
+    let id = BrokerId(1);
+    let producer_ids =
+        AllocateProducerIdsRequest::default().with_broker_id(id).with_broker_epoch(epoch);
+    let isr_change = AlterPartitionRequest::default().with_broker_id(id).with_broker_epoch(epoch);
+    let directories =
+        AssignReplicasToDirsRequest::default().with_broker_id(id).with_broker_epoch(epoch);
+    for expected in [NOT_CONTROLLER, 0] {
+        assert_eq!(create(b'1', "__consumer_offsets"), expected);
+        assert_eq!(channel().send(&producer_ids, 0).error_code, expected);
+        assert_eq!(channel().send(&isr_change, 3).error_code, expected);
+        assert_eq!(channel().send(&directories, 0).error_code, expected);
+    }
+    let (mut channel, registration) =
+        (channel(), broker_registration(1, "clone", Uuid::from_u128(2)));
+    let inconsistent_cluster_id = 104;
+    for expected in [NOT_CONTROLLER, inconsistent_cluster_id].repeat(2) {
+        assert_eq!(channel.send(&registration, 4).error_code, expected);
+    }
+    assert!(!node.stop().contains("Look up the active controller"), "that is no fault to log");
+}
+
+#[test]
+fn two_live_processes_with_one_directory_id_are_a_critical_problem() {
+    let root = temp_directory();
+    let node = start_controller_at(root.path(), &free_address());
+    let [original, clone] = [1, 2].map(|it| broker_registration(1, CLUSTER, Uuid::from_u128(it)));
+    let heartbeat = node.start_broker(&original);
+    let problem = || {
+        let problems = node.get_json("/v1/health")["problems"].as_array().unwrap().clone();
+        problems.into_iter().find(|it| it["name"] == "duplicate_brokers")
+    };
+    wait_until(|| {
+        assert_ne!(node.send_request(&clone, 4).error_code, 0);
+        assert_eq!(node.send_request(&heartbeat, 1).error_code, 0, "nobody is banned");
+        problem().is_some()
+    });
+    let problem = problem().unwrap();
+    assert_eq!((&problem["severity"], &problem["objects"][0]), (&"critical".into(), &"1".into()));
+    let directory = format!("directory id {}", base64(original.log_dirs[0]));
+    assert!(problem["hint"].as_str().unwrap().contains(&directory), "{problem}");
 }

@@ -14,6 +14,7 @@ use super::refusals::refused_broker_ids;
 use super::{HealthEvidence, NodeReport};
 use crate::base::ids::{BrokerEpoch, BrokerId, Millis};
 use crate::image::Image;
+use crate::observations::broker_processes::RunningProcesses;
 use crate::rules::maintenance::broker_reliability::report_timeout_ms;
 use crate::settings::Settings;
 
@@ -51,6 +52,7 @@ pub struct BrokerEvidence {
     pub unadvertised_sources: BTreeMap<BrokerId, IpAddr>,
     /// The host from which each broker sends its heartbeats.
     pub hosts: BTreeMap<BrokerId, String>,
+    pub processes: RunningProcesses,
 }
 
 /// The brokers of a cluster, by their faults.

@@ -11,7 +11,7 @@ use super::partition_problems::{MissingReplicas, NamedPartitions, failed_log_dir
 use super::problem_kinds::ProblemKind::{self, *};
 use super::remedies::{Remedy, fill_template, sentence_about};
 use super::remedy_actions::RemedyAction::{self, *};
-use super::{HealthEvidence, NAMED_MAX, NodeReport};
+use super::{HealthEvidence, NAMED_MAX, NodeReport, duplicate_brokers};
 use crate::base::ids::{BrokerId, is_loopback};
 use crate::base::text::escaping::escape_line;
 use crate::base::text::phrases::{count_text, first_few};
@@ -57,6 +57,7 @@ impl<'a> BrokerProblems<'a> {
         let HealthEvidence { partitions, brokers, .. } = self.evidence;
         let unclean_elections = brokers.events.unclean_elections_problem(self.evidence.now);
         vec![
+            duplicate_brokers::diagnose(self.evidence),
             self.brokers_without_metadata(),
             ExpiredBrokerCertificates
                 .with_actions_at(&self.faults.expired_certificates, &[ReplaceBrokerCertificate]),

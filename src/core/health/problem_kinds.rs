@@ -80,9 +80,12 @@ problem_kinds! {
         "Two metadata logs of one cluster", "";
     DifferentState, "different_state", Critical, "controller", VotersHaveNoFault, ControllerFault,
         "{n} running with other metadata than the other voters",
-        "If the others are a majority, it refuses reads meanwhile.";
+        "It refuses reads if it differs from a majority, or from the leader.";
     OldControllersActive, "old_controllers_active", Critical, "controller", VotersHaveNoFault, ControllerFault,
         "Controllers that this quorum has replaced are active again", "";
+    DuplicateBrokers, "duplicate_brokers", Critical, "broker", BrokersWork, BrokerFault,
+        "{n} running twice, as on a copy of its directory",
+        "Either process can register after a restart, and records that only the other one has are then lost.";
     DivergedBrokers, "diverged_brokers", Critical, "broker", BrokersWork, BrokerFault,
         "{n} ahead of the controllers, and gets no metadata",
         "The controllers run on empty disks or on an older copy of the metadata.";

@@ -19,9 +19,18 @@ use yakt_core::base::text::escaping::escape_line;
 use yakt_core::base::time_and_random::{Clock, Ticks};
 use yakt_core::image::Image;
 use yakt_core::observations::NodeObservations;
+use yakt_core::observations::broker_processes::ProcessId;
 use yakt_core::observations::refusals::{ClientIdentity, DeniedRequest};
 use yakt_core::rules::LeaderSoftState;
 use yakt_core::settings::listeners::join;
+
+/// The errors for a process that may act as a broker, and is not the registered one.
+const REFUSALS_OF_A_PROCESS: [ResponseError; 4] = [
+    ResponseError::DuplicateBrokerRegistration,
+    ResponseError::InvalidRegistration,
+    ResponseError::InconsistentClusterId,
+    ResponseError::StaleBrokerEpoch,
+];
 
 /// The longest host name of DNS.
 const HOST_BYTES_MAX: usize = 253;
@@ -61,12 +70,19 @@ impl ControllerMetrics {
         self.metrics.queue_time.note(queued_request.arrived, started_at);
         let queue_us = started_at.0.saturating_sub(queued_request.arrived.0);
         let is_heartbeat = queued_request.request.heartbeat().is_some();
-        let registration = queued_request.request.as_any().downcast_ref();
+        let registration: Option<&BrokerRegistrationRequest> =
+            queued_request.request.as_any().downcast_ref();
         let addresses = registration.zip(image).map(|(request, image)| {
             describe_addresses(request, &queued_request.caller.host, image)
         });
         let broker =
             queued_request.request.broker().filter(|_| is_heartbeat || addresses.is_some());
+        let process = match registration {
+            Some(it) => Some((ProcessId::Incarnation(it.incarnation_id), it.log_dirs.clone())),
+            None => {
+                queued_request.request.heartbeat().map(|it| (ProcessId::Epoch(it.1), Vec::new()))
+            }
+        };
         let end_offset = image.map_or(0, Image::end_offset);
         let is_creation = queued_request.source == ChangeSource::Kafka(ApiKey::CreateTopics);
         let caller = Arc::clone(&queued_request.caller);
@@ -85,6 +101,18 @@ impl ControllerMetrics {
                 }
                 Some(ResponseError::UnknownServerError) => metrics.faults.inc(),
                 _ => {}
+            }
+            if let Some((broker, (process, directories))) = broker.zip(process) {
+                let (processes, now) = (&observations.broker_processes, clock.ticks());
+                match (response.result.as_ref().err().map(|(refusal, _)| refusal.code), process) {
+                    (None, ProcessId::Epoch(epoch)) => {
+                        processes.note_accepted_heartbeat(broker, epoch, now);
+                    }
+                    (Some(code), _) if REFUSALS_OF_A_PROCESS.contains(&code) => {
+                        processes.note_refused((broker, process), &caller.host, &directories, now);
+                    }
+                    _ => {}
+                }
             }
             let client = || ClientIdentity::new(&caller.principal, &caller.host);
             match (broker, &response.result, addresses) {

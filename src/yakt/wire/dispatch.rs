@@ -14,7 +14,7 @@ use crate::controller::kafka_request::KafkaRequest;
 use crate::feed::PublishedState;
 use crate::security::ConnectionSecurity;
 use crate::security::sasl::SaslSharedState;
-use yakt_core::api::{AnyWriteRequest, ApiFlag, ApiHandler, SupportedApi};
+use yakt_core::api::{AnyResponse, AnyWriteRequest, ApiFlag, ApiHandler, SupportedApi};
 use yakt_core::base::ids::ApiKey;
 use yakt_core::base::metrics::CloseReason;
 
@@ -26,8 +26,10 @@ use super::classify_request;
 use super::classify_request::{ParsedRequest, RequestTarget};
 use super::connection_limits::ConnectionClass;
 use super::context::WireContext;
+use super::envelope;
 use super::frame::{FRAME_BYTES_MAX, PEER_FRAME_BYTES_MAX, RequestFrameHeader};
 use super::memory_budget::{MemoryBudget, memory_class};
+use super::misdirected_brokers::{ChannelRequest, RefusedFirstRequests};
 use super::outcome::RequestOutcome;
 use super::pending_request::{
     PendingRequest, QueuedFetch, RequestStage, RequestTiming, ResponseFormat, ResponseWrapper,
@@ -55,6 +57,8 @@ pub struct Dispatcher {
     pub reads: ReadHandler,
     /// Notices brokers whose processes have ended, unless `yakt.crash.detection.enable` is off.
     pub broker_watch: Option<Arc<BrokerWatch>>,
+    /// The requests that brokers have yet to repeat.
+    pub refused_first_requests: RefusedFirstRequests,
     /// The TLS and SASL configuration of each listener.
     pub security: ConnectionSecurity,
     /// The state that all SASL logins share.
@@ -83,6 +87,7 @@ impl Dispatcher {
                 Arc::clone(&context.observations),
                 Arc::clone(&context.clock),
             ),
+            refused_first_requests: RefusedFirstRequests::default(),
             context,
             security,
             logins,
@@ -109,13 +114,17 @@ impl Dispatcher {
             access,
             session,
             &header,
-            frame,
+            frame.clone(),
         )?;
         let ParsedRequest { response_format: format, target, decoded_size } = parsed_request;
         let memory = size.saturating_add(decoded_size);
         let class = memory_class(header.key, session.permit.class());
         let (memory_bytes, start_result) = if session.memory.take_for_class(memory, class) {
-            (memory, self.start_request(target, &format, session))
+            let stage = match self.redirect_broker(&header, &frame, &target, session) {
+                Some(outcome) => Ok(RequestStage::Done(outcome)),
+                None => self.start_request(target, &format, session),
+            };
+            (memory, stage)
         } else {
             (0, Err(CloseReason::Memory))
         };
@@ -136,6 +145,39 @@ impl Dispatcher {
             timing: RequestTiming::Working,
             memory_bytes,
         })
+    }
+
+    /// The response to a broker that must first show that it means this controller; `None` for any other request.
+    fn redirect_broker(
+        &self,
+        header: &RequestFrameHeader,
+        frame_body: &[u8],
+        target: &RequestTarget,
+        session: &mut ClientSession,
+    ) -> Option<RequestOutcome> {
+        let RequestTarget::Row { supported_api: row, request } = target else { return None };
+        if session.is_broker_admitted {
+            return None;
+        }
+        let (address, cluster_id) =
+            (session.peer_address, &self.context.settings.identity.cluster_id);
+        let first_request = ChannelRequest::of(header, request, frame_body, address, cluster_id)
+            .filter(|_| authorization::has_cluster_action(&self.context, session))?;
+        let now = self.context.clock.ticks();
+        let Err(refusal) = self.refused_first_requests.admit(first_request, now) else {
+            // A repeated registration gets its real error. The next one is sent back again, because a clone can return
+            // before it has learned the address of its own controller.
+            session.is_broker_admitted = row.key != ApiKey::BrokerRegistration;
+            return None;
+        };
+        let response: Box<dyn AnyResponse> = match row.kind {
+            ApiHandler::Write(decode) if header.key != ApiKey::Envelope as i16 => {
+                // A malformed body changes nothing, and is refused as on any connection.
+                decode(request.body.clone(), request.version).ok()?.refuse(&refusal)
+            }
+            _ => Box::new(envelope::refused(refusal.code)),
+        };
+        Some(RequestOutcome::Refused(refusal, response))
     }
 
     /// Passes a request to its handler.

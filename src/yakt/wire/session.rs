@@ -24,6 +24,8 @@ pub struct ClientSession {
     pub(super) heartbeat_connection: Option<HeartbeatConnection>,
     /// When the first Fetch arrived on it.
     pub(super) first_fetch_at: Option<Ticks>,
+    /// Whether a broker has shown on it that it means this controller (`misdirected_brokers.rs`).
+    pub(super) is_broker_admitted: bool,
     /// The address of the other side.
     pub(super) peer_address: IpAddr,
     caller: Arc<Caller>,
@@ -56,6 +58,7 @@ impl ClientSession {
             memory,
             heartbeat_connection: None,
             first_fetch_at: None,
+            is_broker_admitted: false,
             peer_address: address,
             caller,
             role: None,

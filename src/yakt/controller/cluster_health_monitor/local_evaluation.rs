@@ -168,6 +168,7 @@ impl HealthMonitor {
             silent_listeners: listeners.silent_listeners(is_current),
             unadvertised_sources: listeners.unadvertised_sources(is_current),
             hosts: self.observations.broker_logins.accepted_hosts(),
+            processes: self.observations.broker_processes.running(ticks),
             ended_processes: self.observations.ended_processes.all(),
             ..BrokerEvidence::default()
         }
