@@ -17,6 +17,9 @@ if [ "$(key 'process\.roles')" != controller ]; then
 fi
 
 cp "$given/server.config" /tmp/strimzi.properties
+# Strimzi leaves this key out if the Kafka resource has no authorization, and its users cannot set it. The empty value
+# passes that choice on, since YAKt would otherwise refuse admin requests while old ACLs are stored.
+[ -n "$(key 'authorizer\.class\.name')" ] || printf '\nauthorizer.class.name=\n' >>/tmp/strimzi.properties
 cluster_id=$(cat "$given/cluster.id")
 
 # It ends when all controllers have been restarted with this variable, or at once if this one is migrated already.

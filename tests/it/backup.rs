@@ -326,7 +326,7 @@ fn running_cluster_is_backed_up_and_restored() {
     let address = ports::free_address();
     let lines = format!(
         "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{address}\n\
-         controller.listener.names=CONTROLLER\ncontroller.quorum.voters=3000@{address}\n"
+         controller.listener.names=CONTROLLER\ncontroller.quorum.voters=3000@{address}\nauthorizer.class.name=\n"
     );
     fs::write(root.path().join("new.properties"), format!("log.dirs=data\n{lines}")).unwrap();
     let recover = ["recover", "-c", "new.properties", "--from", "kept"];

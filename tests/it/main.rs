@@ -35,6 +35,7 @@ mod maintenance;
 mod manual;
 mod model;
 mod observe;
+mod omitted_authorizer;
 mod operator_access;
 mod old_releases;
 mod outage;

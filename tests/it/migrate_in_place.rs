@@ -25,7 +25,7 @@ fn create_kafka_directory(root: &Path, other_voters: &str) -> String {
     let address = TcpListener::bind("127.0.36.1:0").unwrap().local_addr().unwrap();
     let lines = format!(
         "process.roles=controller\nnode.id=3000\nlisteners=CONTROLLER://{address}\ncontroller.listener.names=CONTROLLER\n\
-         controller.quorum.voters=3000@{address}{other_voters}\n"
+         controller.quorum.voters=3000@{address}{other_voters}\nauthorizer.class.name=\n"
     );
     fs::write(root.join("node.properties"), format!("log.dirs=data\n{lines}")).unwrap();
     lines

@@ -87,7 +87,7 @@ fn finalized_zookeeper_cluster_migrates_with_warning() {
     let root = temp_directory();
     let root = root.path();
     prepare_directories(root, "zk-finalized");
-    assert_refused(root, &TAKE_OVER, "has 7 ACLs, and this node would allow every request");
+    assert_refused(root, &TAKE_OVER, "has ACLs, but authorizer.class.name is not set");
     let lines = fs::read_to_string(root.join("node.properties")).unwrap();
     fs::write(root.join("node.properties"), lines + "authorizer.class.name=\n").unwrap();
     let check_output = successful_stdout(
@@ -101,12 +101,14 @@ fn finalized_zookeeper_cluster_migrates_with_warning() {
 }
 
 #[test]
-fn migration_in_place_warns_of_acls_without_an_authorizer() {
+fn migration_in_place_refuses_acls_without_an_authorizer() {
     let root = temp_directory();
     let id = prepare_directories(root.path(), "zk-finalized");
     let args = ["migrate-in-place", "in-place.properties", "--cluster-id", &id, "--to", "yakt"];
+    assert_refused(root.path(), &args, "has ACLs, but authorizer.class.name is not set");
+    let file = root.path().join("in-place.properties");
+    fs::write(&file, fs::read_to_string(&file).unwrap() + "authorizer.class.name=\n").unwrap();
     let stdout = successful_stdout(yakt_command(root.path(), &args).output().unwrap());
-    assert!(stdout.contains("Warning: the cluster has 7 ACLs, and this node would"), "{stdout}");
     assert!(stdout.contains("This controller is migrated to YAKt"), "{stdout}");
 }
 

@@ -20,6 +20,7 @@ use crate::base::metrics::CloseReason;
 use crate::base::refusal::Refusal;
 use crate::rules::ReadContext;
 use crate::rules::access::authorize::{AclOperation, RequestAuthorizer};
+use crate::rules::access::omitted_authorizer;
 use AclOperation::{Alter, AlterConfigs, ClusterAction, Describe, DescribeConfigs};
 use ApiAccess::{Cluster, Each, Nothing};
 use ApiFlag::{ActiveLeaderOnly, Forwarded, LogsDenials, SenderFindsLeader, Throttled};
@@ -123,6 +124,10 @@ impl SupportedApi {
     pub fn check(&self, view: &ReadContext<'_>) -> Result<(), Refusal> {
         match self.needs {
             Cluster(operation) => RequestAuthorizer::of(view, self.key).check_cluster(operation),
+            // Some writes need no ACL, and the errors of single elements would not name the cause.
+            Each if matches!(self.kind, ApiHandler::Write(_)) => {
+                omitted_authorizer::check_caller(view)
+            }
             Nothing | Each => Ok(()),
         }
     }
@@ -139,9 +144,9 @@ impl SupportedApi {
     }
 }
 
-/// [`SupportedApi::check`] for the API with this number. Free if no authorizer is configured.
+/// [`SupportedApi::check`] for the API with this number. Free if nothing is authorized.
 pub(super) fn check_access(key: i16, view: &ReadContext<'_>) -> Result<(), Refusal> {
-    if !view.settings.authorizer_is_set {
+    if !omitted_authorizer::authorizes(view.settings, view.image) {
         return Ok(());
     }
     find(key).map_or(Ok(()), |row| row.check(view))

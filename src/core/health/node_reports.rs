@@ -15,6 +15,7 @@ use crate::image::Image;
 use crate::observations::broker_measurement::BrokerMeasurement;
 use crate::observations::explanation::Explanation;
 use crate::observations::node_findings::{FindingKind, NodeFinding, OwnFinding};
+use crate::rules::access::omitted_authorizer::{CAUSE, REMEDY};
 use crate::rules::configs::overridden_settings::postpone_if_replicas_are_missing;
 
 /// With less free space than this a disk is nearly full: the default retention of the metadata log may take as much. For
@@ -122,6 +123,7 @@ impl FindingKind {
             Self::DifferentState => DifferentState,
             Self::DamagedStorage => DamagedStorage,
             Self::FrequentElections => FrequentElections,
+            Self::OmittedAuthorizer => OmittedAuthorizer,
             Self::IneffectiveSetting => IneffectiveSettings,
             Self::Note => return "notes",
         };
@@ -205,6 +207,14 @@ fn diagnose_finding(reports: &[NodeReport], name: &str, image: &Image) -> Option
                 let text = finding_text(&ids, &finding);
                 CorrectSetting.with_detail(ids, &text).with_command(finding.command.as_ref())
             })));
+        }
+        OmittedAuthorizer => {
+            let text = format!(
+                "{REMEDY}. Then restart {}.",
+                fill_template("{controller}{|, one at a time}", &ids)
+            );
+            let cause = format!("{}: {CAUSE}.", fill_template("{Controller}", &ids));
+            return Some(problem.state([cause]).advise(CorrectSetting.with_detail(ids, &text)));
         }
         StalledCommits => (&[CheckControllerDisks, CheckControllerLinks], Vec::new()),
         UnreachableAddresses => (&[CorrectAdvertisedAddress, CheckControllerLinks], Vec::new()),

@@ -83,6 +83,9 @@ problem_kinds! {
         "It refuses reads if it differs from a majority, or from the leader.";
     OldControllersActive, "old_controllers_active", Critical, "controller", VotersHaveNoFault, ControllerFault,
         "Controllers that this quorum has replaced are active again", "";
+    OmittedAuthorizer, "omitted_authorizer", Critical, "controller", VotersHaveNoFault, Independent,
+        "{n} refusing admin requests, because authorizer.class.name is missing",
+        "Brokers are still served.";
     DuplicateBrokers, "duplicate_brokers", Critical, "broker", BrokersWork, BrokerFault,
         "{n} running twice, as on a copy of its directory",
         "Either process can register after a restart, and records that only the other one has are then lost.";

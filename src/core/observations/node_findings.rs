@@ -39,6 +39,8 @@ pub enum FindingKind {
     DamagedStorage,
     /// The leader changes often.
     FrequentElections,
+    /// The metadata has ACLs, and the configuration lacks `authorizer.class.name`.
+    OmittedAuthorizer,
     /// A setting has no effect, and records are less safe for it.
     IneffectiveSetting,
     /// Another setting has no effect, or may be a mistake. `yakt status` shows that, and the cluster is healthy all the same.

@@ -2,6 +2,7 @@
 
 pub mod caller;
 pub mod authorize;
+pub mod omitted_authorizer;
 pub mod acls;
 pub mod derive_scram_keys;
 pub mod delegation_tokens;

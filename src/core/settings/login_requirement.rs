@@ -12,6 +12,11 @@ impl Settings {
         self.observer_logs_in || listeners.all(|listener| self.has_required_login(listener))
     }
 
+    /// Whether `authorizer.class.name` is missing. An empty value says that no authorizer is intended.
+    pub fn lacks_authorizer_key(&self) -> bool {
+        !self.authorizer_is_set && !self.authorizer_is_declined
+    }
+
     /// Whether a client on another machine needs SASL at every Kafka listener, so that a certificate alone is no login.
     pub(super) fn requires_sasl(&self) -> bool {
         let has_sasl = |listener: &Endpoint| {

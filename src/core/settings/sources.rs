@@ -65,7 +65,7 @@ impl Settings {
         if needs_security {
             check_encoding_of_logins(&variables)?;
         }
-        properties.extend(variables);
+        let variable_note = add_variables(&mut properties, variables);
         let base_properties = properties.clone();
         for text in overrides {
             let (key, value) = text
@@ -110,6 +110,7 @@ impl Settings {
         settings.add_startup_notes(kafka_keys);
         settings.notes.extend(provider_notes);
         settings.notes.extend(misspellings);
+        settings.notes.extend(variable_note);
         settings.notes.extend(unsupported);
         Ok(settings)
     }
@@ -150,8 +151,22 @@ pub fn read_unresolved(
     kafka_keys: KafkaKeys<'_>,
 ) -> anyhow::Result<BTreeMap<String, String>> {
     let mut properties = file.map(read_file).transpose()?.unwrap_or_default();
-    properties.extend(properties_from_environment(environment, kafka_keys));
+    add_variables(&mut properties, properties_from_environment(environment, kafka_keys));
     Ok(properties)
+}
+
+/// Lets the keys of the environment replace those of a file, except that an empty one removes no authorizer: templates
+/// leave a variable empty when its value was forgotten. Returns the note about such a variable.
+fn add_variables(
+    properties: &mut BTreeMap<String, String>,
+    mut variables: BTreeMap<String, String>,
+) -> Option<String> {
+    const KEY: &str = "authorizer.class.name";
+    let is_ignored = variables.get(KEY).is_some_and(String::is_empty)
+        && properties.get(KEY).is_some_and(|class| !normalization::trim(class).is_empty());
+    variables.retain(|key, _| !is_ignored || key != KEY);
+    properties.extend(variables);
+    is_ignored.then(|| format!("{KEY} is empty in the environment, so the file's value applies"))
 }
 
 fn read_file(path: &Path) -> anyhow::Result<BTreeMap<String, String>> {

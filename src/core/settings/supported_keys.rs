@@ -284,7 +284,7 @@ pub static TABLE: &[SupportedKey] = &[
             "" | STANDARD_AUTHORIZER => Ok(()),
             _ => Err(format!("it must be {STANDARD_AUTHORIZER}, or empty")),
         }
-    }, "enables ACLs; must be Kafka's StandardAuthorizer, or empty"),
+    }, "enables ACLs: Kafka's StandardAuthorizer; empty: none, even if ACLs are stored"),
     SupportedKey::text_key("super.users", |settings, value| {
         let users = value.split(';').map(str::trim).filter(|user| !user.is_empty());
         settings.super_users = users.map(str::to_owned).collect();

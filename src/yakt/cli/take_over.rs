@@ -9,7 +9,7 @@ use clap::Args;
 use super::{NodeFile, block_on_multi_thread, load_settings, print_line};
 use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
 use crate::admin::migration;
-use crate::admin::migration::checks::{MigrationFindings, check_authorizer, check_migration};
+use crate::admin::migration::checks::{MigrationFindings, check_migration};
 use crate::admin::migration::log_copy_writer::LogCopyWriter;
 use crate::admin::migration::log_follower::LogFollower;
 use crate::node::broker_listener_check::{check_before_take_over, describe_requirement};
@@ -112,8 +112,7 @@ async fn check_and_print_findings(
     warnings: &[String],
 ) -> anyhow::Result<MigrationFindings> {
     print_line(&format_copies(copies))?;
-    let mut findings = check_migration(copies, settings);
-    findings.obstacles.extend(check_authorizer(copies, settings));
+    let findings = check_migration(copies, settings);
     let upgrade = kafka_3_9::upgrade_warning(&copies.image);
     for warning in warnings.iter().chain(&findings.warnings).chain(&upgrade) {
         print_line(&format!("Warning: {warning}."))?;

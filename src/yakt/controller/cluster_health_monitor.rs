@@ -190,6 +190,7 @@ impl HealthMonitor {
         self.read_broker_logins(&read_queue, &before, 0).await;
         loop {
             tokio::time::sleep(CHANGE_CHECK_INTERVAL).await;
+            self.note_omitted_authorizer();
             let after = Arc::clone(&self.published_state.borrow());
             let before = std::mem::replace(&mut before, Arc::clone(&after));
             if before.log.end() == after.log.end() {

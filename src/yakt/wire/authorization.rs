@@ -6,7 +6,7 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::{FetchRequest, FetchSnapshotRequest};
 
 use super::context::{WireContext, read_context};
 use super::outcome::RequestOutcome;
@@ -22,6 +22,7 @@ use yakt_core::base::metrics::CloseReason;
 use yakt_core::base::refusal::Refusal;
 use yakt_core::observations::refusals::{ClientIdentity, DeniedRequest};
 use yakt_core::rules::access::authorize::{AclOperation, AclResource, RequestAuthorizer};
+use yakt_core::rules::access::omitted_authorizer;
 
 /// The result of [`authorize_request`].
 pub(super) enum Authorization {
@@ -65,12 +66,22 @@ impl AsyncApiHandler for AuthorizedHandler {
 /// Adds an authorization check to the handler of quorum requests. The router also calls that handler, if the
 /// leader does not respond.
 pub(super) fn with_authorization(context: WireContext) -> WireContext {
-    if !context.settings.authorizer_is_set {
+    if context.settings.authorizer_is_declined {
         return context;
     }
     let handler = Arc::clone(&context.leader.quorum);
     let quorum = Arc::new(AuthorizedHandler { handler, context: context.clone() });
     WireContext { leader: LeaderRouter { quorum, ..context.leader }, ..context }
+}
+
+fn authorizes(context: &WireContext) -> bool {
+    context.settings.authorizer_is_set || is_authorizer_omitted(context)
+}
+
+/// Whether this node falls under the rule of [`omitted_authorizer`] now.
+pub(super) fn is_authorizer_omitted(context: &WireContext) -> bool {
+    context.settings.lacks_authorizer_key()
+        && omitted_authorizer::is_omitted(&context.settings, &context.published.borrow().image)
 }
 
 /// Checks whether the caller may send this request, if `is_checked_here` is true for the published state.
@@ -80,7 +91,7 @@ pub(super) fn check_authorization(
     kafka_request: &KafkaRequest,
     is_checked_here: impl FnOnce(&PublishedState) -> bool,
 ) -> Result<(), Refusal> {
-    if !context.settings.authorizer_is_set {
+    if !authorizes(context) {
         return Ok(());
     }
     let published_state = Arc::clone(&context.published.borrow());
@@ -125,7 +136,7 @@ pub(super) fn authorize_request(
     context: &WireContext,
     kafka_request: &KafkaRequest,
 ) -> Authorization {
-    if !context.settings.authorizer_is_set {
+    if !authorizes(context) {
         return Authorization::Allow;
     }
     let Some(row) =
@@ -138,9 +149,12 @@ pub(super) fn authorize_request(
     if !are_acls_known(context, kafka_request) {
         return Authorization::Close;
     }
-    let Err(refusal) = row.check(&read_context(context, &published_state, kafka_request)) else {
-        return Authorization::Allow;
-    };
+    let view = read_context(context, &published_state, kafka_request);
+    let mut result = row.check(&view);
+    if context.settings.lacks_authorizer_key() && is_fetch_of_a_tool(kafka_request) {
+        result = result.and_then(|()| omitted_authorizer::check_caller(&view));
+    }
+    let Err(refusal) = result else { return Authorization::Allow };
     note_denied_broker(context, &published_state, kafka_request);
     // A broker ends its process if its Fetch is refused (`KafkaRaftClient`, 4.4.0). A missing line in one
     // controller's file must not do that, so the request gets no response, and the broker tries another
@@ -154,6 +168,19 @@ pub(super) fn authorize_request(
         Some(response) => Authorization::Deny { refusal, response },
         None => Authorization::Close,
     }
+}
+
+/// Whether the request reads the metadata log or a snapshot without a replica id, as backups do.
+fn is_fetch_of_a_tool(kafka_request: &KafkaRequest) -> bool {
+    let replica = match kafka_request.api {
+        ApiKey::Fetch => (kafka_request.request::<FetchRequest>())
+            .map(|request| fetch::replica(&request, kafka_request.version).0),
+        ApiKey::FetchSnapshot => {
+            kafka_request.request::<FetchSnapshotRequest>().map(|request| request.replica_id)
+        }
+        _ => None,
+    };
+    replica.is_some_and(|id| id.0 < 0)
 }
 
 /// Notes the sender of a denied Fetch for the health of the cluster. Tools fetch without a replica id.

@@ -132,6 +132,9 @@ impl ControllerAccess {
         session: &mut ClientSession,
     ) -> Result<Caller, CloseReason> {
         let caller = Caller::clone(&session.caller(Some(&COMMAND_CLIENT_ID.into())));
+        if authorization::is_authorizer_omitted(context) {
+            return Ok(caller);
+        }
         let is_trusted = self.decide_admission(context, session) == Admission::Granted || {
             check_login(rejection_logger, session)?;
             let published_state = Arc::clone(&context.published.borrow());

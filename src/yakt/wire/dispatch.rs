@@ -281,7 +281,11 @@ impl Dispatcher {
         let write = decode(kafka_request.body.clone(), kafka_request.version)
             .map_err(|_| CloseReason::Malformed)?;
         let leader = &self.context.leader;
-        if may_forward && !row.is(ApiFlag::SenderFindsLeader) && leader.is_leader_remote() {
+        if may_forward
+            && !row.is(ApiFlag::SenderFindsLeader)
+            && leader.is_leader_remote()
+            && !authorization::is_authorizer_omitted(&self.context)
+        {
             return Ok(leader.write(kafka_request, write).into());
         }
         // The leader checks ACLs when it decides. They are checked here if this node does not lead, so that

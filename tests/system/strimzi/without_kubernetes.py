@@ -9,7 +9,7 @@ import signal
 import sys
 
 import migration
-from containers import CLUSTER, SPACE, Image
+from containers import CLUSTER, SPACE, Image, read
 from generated_config import VARIANTS, pod_name
 from records import Records
 from stand_ins import Pod, PodCluster, wait_until_ready
@@ -91,6 +91,8 @@ def new_clusters(cluster: PodCluster) -> None:
             pod.changes, pod.variables["KAFKA_JMX_EXPORTER_ENABLED"] = changes, "false"
         start_empty(pods)
         compare(cluster, what)
+        declines_authorizer = read(pods[0].path("tmp/strimzi.properties")).endswith("\nauthorizer.class.name=\n")
+        assert declines_authorizer == (what == "no authorization"), what
         assert (pods[0].page("/metrics")[0] == 200) == ("prometheus.metrics.reporter.listener" in changes), what
     assert not any("for-brokers-alone" in path for path in cluster.secrets.asked)
     for pod in pods:

@@ -117,6 +117,8 @@ fn effective_node_configs(view: &ReadContext<'_>) -> BTreeMap<String, String> {
     .map(|(key, text)| (key.to_owned(), text))
     .into();
     values.extend(settings.given.clone());
+    // The empty value is Kafka's default. Strimzi's operator would restart a node without end if it counted as set.
+    values.retain(|key, _| !(settings.authorizer_is_declined && key == "authorizer.class.name"));
     values
 }
 

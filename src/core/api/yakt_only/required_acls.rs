@@ -7,6 +7,7 @@ use crate::base::ids::ApiKey;
 use crate::base::refusal::Refusal;
 use crate::rules::ReadContext;
 use crate::rules::access::authorize::{AclOperation, AclResource, RequestAuthorizer};
+use crate::rules::access::omitted_authorizer;
 
 /// Operations on the cluster, each with the Kafka API that needs it.
 pub type ClusterPermissions = &'static [(ApiKey, AclOperation)];
@@ -137,6 +138,9 @@ pub fn missing_acl_error(
     operation: AclOperation,
     resource: AclResource<'_>,
 ) -> Refusal {
+    if let Err(refusal) = omitted_authorizer::check_caller(view) {
+        return refusal;
+    }
     let principal = &view.caller.principal;
     let resource_name = match resource {
         AclResource::Topic("") => "that topic".to_owned(),

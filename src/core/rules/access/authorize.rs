@@ -7,7 +7,8 @@
 //! 4. Nothing else is allowed.
 //!
 //! Nothing is checked without an authorizer, or for a trusted caller ([`Caller::is_trusted`]). Each result is
-//! a line in the authorizer's log, in Kafka's format and under Kafka's logger name.
+//! a line in the authorizer's log, in Kafka's format and under Kafka's logger name. If the authorizer is only missing,
+//! [`omitted_authorizer`] decides.
 
 mod authorizer_log;
 mod denial_message;
@@ -20,6 +21,7 @@ use std::net::IpAddr;
 use kafka_protocol::error::ResponseError;
 
 use super::acls::{self, ALL, ALLOW, CLUSTER_NAME, DENY};
+use super::omitted_authorizer;
 use crate::base::ids::ApiKey;
 use crate::base::ids::address_range::AddressRange;
 use crate::base::refusal::Refusal;
@@ -205,13 +207,17 @@ enum AuthorizerMode {
     SuperUser,
     /// Everything.
     ByAcls,
+    /// Everything, but not by the ACLs, because the authorizer is omitted.
+    Omitted,
 }
 
 impl<'a> RequestAuthorizer<'a> {
     /// For the caller of this request, with the ACLs of this state.
     pub fn of(view: &ReadContext<'a>, api: ApiKey) -> Self {
         let ReadContext { image, settings, caller, .. } = *view;
-        let mode = if !settings.authorizer_is_set || caller.is_trusted() {
+        let mode = if omitted_authorizer::is_omitted(settings, image) && !caller.is_trusted() {
+            AuthorizerMode::Omitted
+        } else if !settings.authorizer_is_set || caller.is_trusted() {
             AuthorizerMode::Disabled
         } else if settings.super_users.contains(&*caller.principal) {
             AuthorizerMode::SuperUser
@@ -228,7 +234,7 @@ impl<'a> RequestAuthorizer<'a> {
 
     /// Whether everything is allowed.
     pub fn allows_everything(&self) -> bool {
-        self.mode != AuthorizerMode::ByAcls
+        matches!(self.mode, AuthorizerMode::Disabled | AuthorizerMode::SuperUser)
     }
 
     /// Whether the caller may do this. A denial is logged as one.
@@ -250,6 +256,9 @@ impl<'a> RequestAuthorizer<'a> {
     pub fn check_cluster(&self, operation: AclOperation) -> Result<(), Refusal> {
         if self.may(operation, AclResource::Cluster) {
             return Ok(());
+        }
+        if self.mode == AuthorizerMode::Omitted {
+            return Err(omitted_authorizer::refusal(self.settings));
         }
         Err(denial_message::authorization_refusal(self.settings, self.caller, operation))
     }
@@ -276,6 +285,9 @@ impl<'a> RequestAuthorizer<'a> {
         let any_topic = AclResource::Topic("hardcode");
         if self.may_also(operation, any_topic) {
             return true;
+        }
+        if self.mode == AuthorizerMode::Omitted {
+            return false;
         }
         let entries = self.own_entries(any_topic.resource_type());
         let applies = |entry: &&AccessControlEntryRecord| {
@@ -339,6 +351,9 @@ impl<'a> RequestAuthorizer<'a> {
     ) -> bool {
         let rule = match self.mode {
             AuthorizerMode::Disabled => return true,
+            AuthorizerMode::Omitted => {
+                return omitted_authorizer::grants(self.api, operation, resource);
+            }
             AuthorizerMode::SuperUser => MatchingRule::SuperUser,
             AuthorizerMode::ByAcls => self.find_rule(operation, resource, entries),
         };

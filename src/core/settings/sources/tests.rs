@@ -219,6 +219,22 @@ fn kafka_keys_are_read_from_the_environment() {
 }
 
 #[test]
+fn empty_variable_does_not_remove_the_authorizer_of_the_file() {
+    let line = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    for name in ["KAFKA_AUTHORIZER_CLASS_NAME", "KAFKA_CFG_AUTHORIZER_CLASS_NAME"] {
+        let load = |line: &str, overrides: &[&str]| {
+            let file = format!("{CONTROLLER_CONFIG}{line}");
+            let settings = load_settings(Some(file.as_bytes()), &[(name, " ")], overrides).unwrap();
+            let has_note = settings.notes.iter().any(|note| note.contains("is empty in the env"));
+            (settings.authorizer_is_set, settings.authorizer_is_declined, has_note)
+        };
+        assert_eq!(load(line, &[]), (true, false, true));
+        assert_eq!(load("", &[]), (false, true, false));
+        assert!(load(line, &["authorizer.class.name="]).1);
+    }
+}
+
+#[test]
 fn environment_alone_can_configure_a_controller() {
     let variables = [
         ("KAFKA_CFG_NODE_ID", "1"),

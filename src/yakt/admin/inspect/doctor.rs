@@ -38,6 +38,8 @@ use crate::system::sockets::BoundPort;
 use yakt_core::base::files::read_small_text;
 use yakt_core::base::ids::{Millis, is_loopback};
 use yakt_core::base::time_and_random::Clock;
+use yakt_core::image::Image;
+use yakt_core::rules::access::omitted_authorizer;
 use yakt_core::settings::Settings;
 use yakt_core::settings::listeners::join;
 use yakt_core::settings::tls::StoreLocation;
@@ -159,6 +161,7 @@ pub(crate) async fn examine(settings: &Settings, file: Option<&Path>) -> Vec<Fin
         };
         Box::pin(broker_access::check_brokers(&mut findings, settings, cluster.as_ref())).await;
         if let Some(Ok(ClusterState { image, .. })) = &cluster {
+            check_authorizer(&mut findings, settings, image);
             let cache = BrokerFileCache::new(&Arc::new(settings.clone()));
             let files = timeout(BROKER_FILES_TIMEOUT, cache.wait_for_files(image)).await.ok();
             stored_settings::check_stored_settings(
@@ -306,14 +309,25 @@ async fn check_log(findings: &mut Findings, settings: &Settings) {
             "it is empty, and another controller has the metadata of this cluster. If this node still has its old disk, mount \
              it, or correct log.dirs",
         ),
-        Ok((end_offset, voters)) => {
+        Ok((end_offset, state)) => {
             findings.add_passed(CATEGORY, format!("it applies up to its end, offset {end_offset}"));
-            let former_addresses = former_addresses_at_start(settings, &voters);
+            check_authorizer(findings, settings, &state.image);
+            let former_addresses = former_addresses_at_start(settings, &state.quorum.voters);
             if let Some(text) = describe_former_addresses(&former_addresses) {
                 findings.add_warning("quorum", text);
             }
         }
         Err(error) => findings.add_error(CATEGORY, format!("{error:#}").trim_end_matches('.')),
+    }
+}
+
+/// The node's own log and the running cluster can both show the ACLs, and that is one finding.
+fn check_authorizer(findings: &mut Findings, settings: &Settings, image: &Image) {
+    const CATEGORY: &str = "authorizer";
+    if let Some(obstacle) = omitted_authorizer::obstacle(settings, image)
+        && findings.0.iter().all(|finding| finding.about != CATEGORY)
+    {
+        findings.add_error(CATEGORY, obstacle);
     }
 }
 

@@ -6,8 +6,8 @@ use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
 use crate::client::quorum_description::QuorumDescription;
 use crate::system::sockets::is_this_machine;
 use yakt_core::base::ids::listed;
-use yakt_core::base::text::phrases::count_text;
 use yakt_core::image::Image;
+use yakt_core::rules::access::omitted_authorizer;
 use yakt_core::rules::brokers::kafka_3_9;
 use yakt_core::settings::Settings;
 
@@ -37,6 +37,7 @@ pub(crate) fn check_migration(
             check_majority(copies),
             check_node_id(copies, settings),
             check_listener_name(copies, settings),
+            omitted_authorizer::obstacle(settings, &copies.image),
         ]
         .into_iter()
         .flatten()
@@ -157,19 +158,6 @@ fn check_addresses(copies: &KafkaQuorumCopies, settings: &Settings) -> Option<St
         format!(
             "brokers reconnect without a restart only if this node has an address from their \
              controller.quorum.bootstrap.servers or controller.quorum.voters{known}"
-        )
-    })
-}
-
-/// The obstacle if the node has a new file. Only controllers with an authorizer create ACLs, so a file without one would probably
-/// open a closed cluster.
-pub(crate) fn check_authorizer(copies: &KafkaQuorumCopies, settings: &Settings) -> Option<String> {
-    let count = copies.image.acl_count();
-    (count > 0 && !settings.authorizer_is_set && !settings.authorizer_is_declined).then(|| {
-        format!(
-            "the cluster has {}, and this node would allow every request: set authorizer.class.name as on the old \
-             controllers, or to an empty value if they had none",
-            count_text(count, "ACL")
         )
     })
 }

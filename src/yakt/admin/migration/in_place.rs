@@ -20,7 +20,7 @@ use futures::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use super::checks::{check_authorizer, check_migration};
+use super::checks::check_migration;
 use super::from_kafka::migrate_from_kafka;
 use super::to_kafka;
 use crate::admin::log_files::kafka_metadata_dir::KafkaMetadataDir;
@@ -229,9 +229,7 @@ impl Migration<'_> {
             return Ok(None);
         }
         self.check_voters(&copies.image, copies.voters())?;
-        let mut findings = check_migration(&copies, &self.settings);
-        // It is no obstacle here, because Kafka's controller had the same file.
-        findings.warnings.extend(check_authorizer(&copies, &self.settings));
+        let findings = check_migration(&copies, &self.settings);
         let obstacles = [findings.running, findings.obstacles].concat();
         ensure!(obstacles.is_empty(), "{}", obstacles.join("; "));
         for warning in findings.warnings.iter().chain(&kafka_3_9::upgrade_warning(&copies.image)) {

@@ -34,6 +34,7 @@ use crate::system::clock::SystemClock;
 use yakt_core::base::files::{read_small_text, sync_directory, write_durably};
 use yakt_core::base::ids::{BrokerId, Epoch, SKIPPED_EPOCHS, Uuid, Voter};
 use yakt_core::base::time_and_random::Clock;
+use yakt_core::rules::access::omitted_authorizer;
 use yakt_core::rules::confirmation_code::confirmation_code;
 use yakt_core::settings::Settings;
 
@@ -97,6 +98,9 @@ impl RecoveryPlan {
                 .with_context(|| format!("{} is not one of the usable copies", take.display()))?,
         };
         let best_copy = &copies[chosen_index];
+        if let Some(obstacle) = omitted_authorizer::obstacle(&settings, best_copy.image()) {
+            bail!(obstacle);
+        }
         let missing_topics = copies
             .iter()
             .enumerate()

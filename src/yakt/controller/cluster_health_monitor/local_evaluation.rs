@@ -13,6 +13,8 @@ use yakt_core::health::{
     self, BrokerEvidence, HealthAssessment, HealthEvidence, NodeReport, PartitionProblems,
 };
 use yakt_core::moves::summary::OperationKind;
+use yakt_core::observations::node_findings::FindingKind;
+use yakt_core::rules::access::omitted_authorizer::{CAUSE, REMEDY, is_omitted};
 use yakt_core::rules::elections::offline_partitions::pending_election::WaitKind;
 use yakt_core::rules::policy::TopicPolicy;
 use yakt_core::rules::stored_state::move_intent::MoveIntent;
@@ -186,7 +188,18 @@ impl HealthMonitor {
         brokers.map(|broker| broker.id.0).collect()
     }
 
+    /// Reports and logs that this node refuses admin requests. ACLs can arrive, and be deleted, while it runs.
+    pub(super) fn note_omitted_authorizer(&self) {
+        let findings = &self.observations.findings;
+        if !is_omitted(&self.settings, &self.published_state.borrow().image) {
+            findings.clear(FindingKind::OmittedAuthorizer, "");
+        } else if findings.set(FindingKind::OmittedAuthorizer, "", CAUSE.to_owned()) {
+            tracing::error!("this node refuses admin requests and HTTP data: {CAUSE}. {REMEDY}");
+        }
+    }
+
     pub(super) fn local_report(&self) -> NodeReport {
+        self.note_omitted_authorizer();
         let host = *lock(&self.observations.host);
         let published_state = Arc::clone(&self.published_state.borrow());
         let foreign_brokers =

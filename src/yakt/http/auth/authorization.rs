@@ -22,6 +22,7 @@ use yakt_core::base::ids::{ApiKey, Millis, NO_BROKER, is_loopback};
 use yakt_core::base::metrics::LoginFailure;
 use yakt_core::image::Image;
 use yakt_core::rules::access::authorize::{AclOperation, AclResource};
+use yakt_core::rules::access::omitted_authorizer;
 use yakt_core::rules::{Caller, CallerKind, ReadContext};
 use yakt_core::settings::listeners::HttpListener;
 use yakt_core::settings::{ANONYMOUS, Settings};
@@ -169,6 +170,17 @@ impl HttpCaller {
         settings: &'a Settings,
     ) -> ReadContext<'a> {
         view(state, settings, &self.caller, 0)
+    }
+
+    /// Refuses all but the operator on a node that falls under the rule of [`omitted_authorizer`]. The fault is this
+    /// node's, so the status lets programs try another one.
+    pub(crate) fn check_authorizer_is_not_omitted(
+        &self,
+        state: &PublishedState,
+        settings: &Settings,
+    ) -> Result<(), HttpError> {
+        omitted_authorizer::check_caller(&self.read_context(state, settings))
+            .map_err(|it| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, it.text.into_owned()))
     }
 
     /// Refuses callers that may not read salted passwords and the like.
@@ -319,8 +331,15 @@ impl AuthLayer {
         if self.access != RouteAccess::OptionalLogin && client.must_log_in {
             return Err(HttpError::new(StatusCode::UNAUTHORIZED, "This cluster requires a login."));
         }
-        let RouteAccess::Cluster(api, operation) = self.access else { return Ok(()) };
         let state = self.context.current_state();
+        let shows_only_status = matches!(
+            self.access,
+            RouteAccess::OptionalLogin | RouteAccess::Cluster(ApiKey::DescribeQuorum, _)
+        );
+        if !shows_only_status {
+            client.check_authorizer_is_not_omitted(&state, &self.context.settings)?;
+        }
+        let RouteAccess::Cluster(api, operation) = self.access else { return Ok(()) };
         Ok(check_permission(
             &client.read_context(&state, &self.context.settings),
             api,

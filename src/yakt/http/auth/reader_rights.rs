@@ -100,7 +100,7 @@ impl FromRequestParts<Arc<HttpContext>> for ChangeReader {
 }
 
 impl ChangeReader {
-    /// Its rights in this state. The error says that its login has ended since the request began.
+    /// Its rights in this state. The error says that its login or its access has ended since the request began.
     pub(in crate::http) fn rights(
         &self,
         state: &Arc<PublishedState>,
@@ -109,6 +109,7 @@ impl ChangeReader {
         if !self.client.is_login_current(&state.image, context.clock.now()) {
             return Err(HttpError::new(StatusCode::UNAUTHORIZED, "The login is no longer valid."));
         }
+        self.client.check_authorizer_is_not_omitted(state, &context.settings)?;
         let view = self.client.read_context(state, &context.settings);
         let authorizer = RequestAuthorizer::of(&view, ApiKey::Metadata);
         Ok(ReaderRights((!authorizer.allows_everything()).then(|| AclRights {

@@ -18,7 +18,7 @@ use crate::quorum::log::quorum_state::REJOIN_ADVICE;
 use crate::quorum::log::store_layout;
 use crate::quorum::openraft_types::{LogId, log_term, term_to_epoch};
 use crate::quorum::snapshot::SnapshotStore;
-use yakt_core::base::ids::{Epoch, Offset, Voter};
+use yakt_core::base::ids::{Epoch, Offset};
 use yakt_core::base::time_and_random::Clock;
 use yakt_core::image::Image;
 
@@ -63,18 +63,18 @@ impl OfflineLog {
         result.map_err(|error| anyhow!("{}", message_without_advice(&error)))
     }
 
-    /// Returns the end offset of the log and its voters if a node can start with it. The error has the cause and the remedy.
+    /// Returns the end offset of the log and its state if a node can start with it. The error has the cause and the remedy.
     pub(crate) async fn check(
         directory: &Path,
         newest_format: u8,
         clock: Arc<dyn Clock>,
-    ) -> Result<(Offset, Arc<Vec<Voter>>)> {
+    ) -> Result<(Offset, Arc<PublishedState>)> {
         let log = read_offline_log(directory, newest_format, clock, false).await?;
         // An empty store needs no file with a vote.
         if let Some(startup_error) = log.startup_error.filter(|_| log.epoch > 0) {
             bail!("{startup_error}. {REJOIN_ADVICE}");
         }
-        Ok((log.end.end_offset, Arc::clone(&log.published_state.quorum.voters)))
+        Ok((log.end.end_offset, Arc::clone(&log.published_state)))
     }
 
     /// The user who owns the store in this metadata directory. Opening a store can create files in it.

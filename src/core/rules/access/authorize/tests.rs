@@ -311,7 +311,7 @@ fn authorized_operations_bits_match_broker() {
     };
     fixture.caller.principal = "User:a".into();
     assert_eq!(bits(&fixture, AclResource::Topic("t")), 1 << 3 | 1 << 8);
-    fixture.settings.authorizer_is_set = false;
+    (fixture.settings.authorizer_is_set, fixture.settings.authorizer_is_declined) = (false, true);
     let all_bits =
         [AclResource::Topic("t"), AclResource::Cluster].map(|resource| bits(&fixture, resource));
     assert_eq!(all_bits, [3576, 8096]);

@@ -28,12 +28,17 @@ pub(super) async fn check_cluster(
     }
     let notes = status.health.notes();
     let lacks_leader = status.health.problem(ProblemKind::NoLeader).is_some();
-    let problems = status.health.problems.into_iter();
+    // Such a node serves its metadata to no command, so only its status shows the ACLs.
+    let (omissions, problems): (Vec<_>, Vec<_>) = (status.health.problems.into_iter())
+        .partition(|it| it.name == ProblemKind::OmittedAuthorizer.name());
+    for HealthProblem { summary, hint, .. } in omissions {
+        findings.add_error(CATEGORY, format!("{summary}. {hint}").trim_end_matches('.'));
+    }
     let is_missed = |it: &HealthProblem| {
         it.name == ProblemKind::OfflineControllers.name()
             && running_node.is_some_and(|id| it.objects.contains(&id.0.to_string()))
     };
-    let problems = problems.filter(|it| {
+    let problems = problems.into_iter().filter(|it| {
         is_missed(it) || it.object_type == "controller" && it.severity == ProblemSeverity::Critical
     });
     let notes = notes.into_iter().filter(|note| {
