@@ -96,6 +96,11 @@ impl JaasEntry {
         Ok(Self { module: self.module.clone(), options: options.collect::<Result<_, _>>()? })
     }
 
+    /// This entry with those options of a later entry that it lacks.
+    pub(super) fn merge(self, later: Self) -> Self {
+        Self { options: later.options.into_iter().chain(self.options).collect(), ..self }
+    }
+
     /// The value of this option.
     pub fn get(&self, option: &str) -> Option<&str> {
         self.options.get(option).map(String::as_str)

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::jaas;
+use super::jaas::{self, JaasEntry};
 use super::listeners::{parse_names, parse_protocols, protocol_of};
 use super::per_listener_keys::PerListenerKeys;
 use super::sasl::{self, JAAS, Mechanism};
@@ -33,8 +33,7 @@ pub fn resolve(properties: &mut Properties, environment: &Properties) -> Result<
         else {
             return Err(file_error(format!("the file must have a section {}", names.join(" or "))));
         };
-        let entry = entries.iter().find(|entry| entry.module == mechanism.login_module());
-        let Some(entry) = entry else { continue };
+        let Some(entry) = entry_for(mechanism, entries) else { continue };
         // Java expands all entries. Those for other programs can name properties that only a JVM has.
         let entry = entry.map_values(|option, value| {
             let check_result = content.check_part(option).and_then(|()| content.check_part(value));
@@ -45,6 +44,16 @@ pub fn resolve(properties: &mut Properties, environment: &Properties) -> Result<
         properties.insert(key, entry.text());
     }
     Ok(())
+}
+
+/// The entries of this mechanism as one. The first one that has an option sets it (`JaasContext.configEntryOption`, 4.4.0).
+fn entry_for(mechanism: Mechanism, section: &[JaasEntry]) -> Option<JaasEntry> {
+    let mut entries = section.iter().filter(|it| it.module == mechanism.login_module()).cloned();
+    match mechanism {
+        // Kafka takes only one entry, and the options of two could belong to two identity providers.
+        Mechanism::OauthBearer => entries.next(),
+        _ => entries.reduce(JaasEntry::merge),
+    }
 }
 
 fn read_file(location: &str, system_properties: &SystemProperties) -> Result<DecodedText, String> {
@@ -113,7 +122,6 @@ fn missing_logins(properties: &Properties) -> Vec<MissingLogin> {
 
 #[cfg(test)]
 mod tests {
-    use super::jaas::JaasEntry;
     use super::*;
 
     const FILE: &str = "\
@@ -188,6 +196,27 @@ mod tests {
             let error = resolve_passwords(&[SASL, PLAIN], file).expect_err(expected);
             assert!(error.contains(expected) && !error.contains("secret"), "{error}");
         }
+    }
+
+    #[test]
+    fn all_entries_of_a_module_count_and_the_first_value_applies() {
+        let [plain, oauth] =
+            [Mechanism::Plain, Mechanism::OauthBearer].map(Mechanism::login_module);
+        let file = format!(
+            "KafkaServer {{ {plain} required user_a=first; {oauth} required scope=first user_c=other; \
+             {plain} required username=a password=own user_a=second user_b=second; {oauth} required clientId=x; }};"
+        );
+        let section = &jaas::sections(&file).unwrap()["KafkaServer"];
+        let options = |mechanism| {
+            let entry = entry_for(mechanism, section).unwrap();
+            entry.options().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>()
+        };
+        let expected = ["password=own", "user_a=first", "user_b=second", "username=a"];
+        assert_eq!(options(Mechanism::Plain), expected);
+        assert_eq!(options(Mechanism::OauthBearer), ["scope=first", "user_c=other"]);
+        let lines =
+            ["listener.security.protocol.map=CONTROLLER:SASL_SSL", "sasl.enabled.mechanisms=PLAIN"];
+        assert_eq!(resolve_passwords(&lines, file).unwrap()[0].1, "own");
     }
 
     const CLIENT_SECTION: &str = "// für Broker\nKafkaClient {\n\
