@@ -156,10 +156,10 @@ fn java_hash(text: &str) -> i32 {
     text.encode_utf16().fold(0, step)
 }
 
-/// `group:topic id:partition` (`SharePartitionKey.validate`, 4.3.1).
+/// `group:topic id:partition` (`SharePartitionKey.validate`, 4.4.0). The group can contain colons.
 fn is_share_partition(key: &str) -> bool {
-    let parts: Vec<_> = key.split(':').collect();
-    let [group, topic, partition] = parts.as_slice() else {
+    let parts: Vec<_> = key.rsplitn(3, ':').collect();
+    let [partition, topic, group] = parts.as_slice() else {
         return false;
     };
     !group.trim().is_empty() && parse_base64(topic).is_some() && partition.parse::<i32>().is_ok()
@@ -296,6 +296,26 @@ mod tests {
             assert_eq!(codes, errors, "{keys:?}");
         }
         assert_eq!(fixture.take_records(), [""; 0], "the controller creates nothing");
+    }
+
+    #[test]
+    fn share_group_can_contain_colons() {
+        let mut fixture =
+            TestCluster::new().with_brokers(1).with_topic("__share_group_state", &[&[1]]);
+        for (key, expected) in [
+            ("team:app:ID:0", "1@localhost:9001"),
+            ("::ID:0", "1@localhost:9001"),
+            (":ID:0", "!42"),
+            ("ID:0", "!42"),
+            ("team:ID:app:0", "!42"),
+            ("team:app:ID:x", "!42"),
+        ] {
+            let key = key.replace("ID", "AAAAAAAAAAAAAAAAAAAAAQ");
+            assert_eq!(
+                find_coordinators(&mut fixture, 6, 2, &[&key]),
+                [format!("{key} {expected}")]
+            );
+        }
     }
 
     #[test]
