@@ -1,7 +1,7 @@
 //! CreatePartitions (37), v0 to v3 (`ReplicationControlManager.createPartitions`, 4.4.0).
 //!
-//! Adds partitions to topics, with as many replicas as the topic's first partition. Existing replicas do not
-//! influence the placement of new ones.
+//! Adds partitions to topics, with as many replicas as the topic's first partition has after its reassignment.
+//! Existing replicas do not influence the placement of new ones.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -23,6 +23,7 @@ use crate::rules::access::mutation_quota::MutationQuota;
 use crate::rules::policy::guard::PolicyGuard;
 use crate::rules::topics::new_partitions;
 use crate::rules::topics::placement::Racks;
+use crate::rules::topics::reassignment::target_factor;
 use crate::rules::{Decision, DecisionContext, RECORDS_PER_DECISION_MAX};
 
 /// The first version in which clients know THROTTLING_QUOTA_EXCEEDED.
@@ -133,17 +134,13 @@ fn create_partition_records(
         )));
     }
     // Kafka charges the quota before it places the replicas.
-    let first_factor = topic.partitions().next().map(|partition| partition.replica_count());
+    let factor = target_factor(topic);
     let assigned_factor =
         request.assignments.iter().flatten().next().map(|assignment| assignment.broker_ids.len());
     let default = ctx.settings.default_replication_factor as usize;
-    guard.check_new_partitions(
-        topic,
-        additional,
-        first_factor.or(assigned_factor).unwrap_or(default),
-    )?;
+    guard.check_new_partitions(topic, additional, factor.or(assigned_factor).unwrap_or(default))?;
     quota.charge(additional)?;
-    let placements = place_replicas(ctx, &topic, request, additional, racks)?;
+    let placements = place_replicas(ctx, factor, request, additional, racks)?;
     let mut records = Vec::with_capacity(additional);
     for (replicas, index) in placements.into_iter().zip(topic.next_partition_index()..) {
         let replication_factor = replicas.len();
@@ -186,16 +183,15 @@ fn added_partition_count(
     }
 }
 
-/// The replicas of each new partition. A topic without partitions, which HTTP can create, gets the default
-/// replication factor.
+/// The replicas of each new partition. A topic without partitions, which HTTP can create, has no `factor`, and
+/// gets the default.
 fn place_replicas(
     ctx: &DecisionContext<'_>,
-    topic: &TopicView<'_>,
+    mut factor: Option<usize>,
     request: &CreatePartitionsTopic,
     additional: usize,
     racks: &OnceCell<Arc<Racks>>,
 ) -> Result<Vec<Vec<BrokerId>>, Refusal> {
-    let mut factor = topic.partitions().next().map(|partition| partition.replicas().len());
     let Some(assignments) = &request.assignments else {
         let factor = factor.map_or(ctx.settings.default_replication_factor, |count| count as i16);
         let racks = racks.get_or_init(|| new_partitions::racks(ctx));
@@ -218,6 +214,7 @@ mod tests {
     use kafka_protocol::protocol::StrBytes;
 
     use super::*;
+    use crate::rules::elections::leader_eligibility::LeaderEligibility;
     use crate::rules::test_cluster::{TestCluster, broker_ids, raw_ids, topic_id};
 
     /// `NAME COUNT`, then the assignments as `1,2`; `-` means an empty list of assignments.
@@ -302,6 +299,30 @@ mod tests {
         };
         let factors: Vec<usize> = decision.records.iter().map(factor).collect();
         assert_eq!(factors, [vec![2; 10], vec![1; 2]].concat());
+    }
+
+    #[test]
+    fn partitions_added_during_a_move_get_the_factor_of_its_target() {
+        for target in [&[4, 2, 3][..], &[4, 5, 6], &[4, 5], &[1, 2, 3, 4]] {
+            let mut fixture = TestCluster::new().with_brokers(6).with_topic("a", &[&[1, 2, 3]]);
+            let view = fixture.image.partition(topic_id("a"), 0).unwrap();
+            let record = LeaderEligibility::of(&fixture.decision_context(0)).reassign(
+                view.topic(),
+                &view.to_owned(),
+                &broker_ids(target),
+            );
+            fixture.write_records(record);
+            let mut code = |text: &str| {
+                fixture.send_request(&partitions_request(&[text]), 3).results[0].error_code
+            };
+            let assignment =
+                |count| format!("a 3 {}", ["1", "2", "3", "4", "5"][..count].join(","));
+            assert_eq!(code("a 2"), 0);
+            assert_eq!([target.len() + 1, target.len()].map(|it| code(&assignment(it))), [39, 0]);
+            let partition = |index| fixture.image.partition(topic_id("a"), index).unwrap();
+            assert!(partition(0).is_reassigning());
+            assert_eq!([1, 2].map(|index| partition(index).replica_count()), [target.len(); 2]);
+        }
     }
 
     #[test]

@@ -23,6 +23,7 @@ use crate::records::{
 };
 use crate::rules::configs::config_keys::is_secret;
 use crate::rules::stored_state::{StoredFeature, StoredState};
+use crate::rules::topics::reassignment::target_replicas;
 
 /// Maximum number of partitions of a topic with their old and new leader, ISR or directories.
 const VALUES_MAX: usize = 100;
@@ -514,6 +515,9 @@ impl ChangeDescriber<'_, '_> {
 /// Adds the size of this topic.
 fn set_topic_size(group: &mut ChangeGroup, topic: TopicView<'_>) {
     group.partitions = topic.partitions().map(|partition| partition.index()).collect();
-    group.replica_count =
-        topic.partitions().map(|partition| partition.replicas().len()).max().unwrap_or_default();
+    group.replica_count = topic
+        .partitions()
+        .map(|partition| target_replicas(partition).len())
+        .max()
+        .unwrap_or_default();
 }

@@ -327,6 +327,22 @@ fn diff_shows_ongoing_reassignment_and_empty_isr() {
     }
 }
 
+#[test]
+fn diff_gives_a_moving_topic_the_factor_of_its_target() {
+    let fixture = TestCluster::new().with_brokers(3);
+    let image_before = fixture.image.clone();
+    let mut fixture = fixture.with_topic("a", &[&[1, 2, 3]]);
+    fixture.write_records([PartitionChangeRecord {
+        topic_id: topic_id("a"),
+        partition_id: 0,
+        adding_replicas: Some(vec![BrokerId(2)]),
+        removing_replicas: Some(vec![BrokerId(3)]),
+        ..Default::default()
+    }]);
+    let changes = diff_states(&image_before, &fixture.image);
+    assert!(changes[0].text.contains("2 replicas"), "{}", changes[0].text);
+}
+
 /// The data of the old topic is gone, although its name exists again.
 #[test]
 fn recreated_topic_is_deletion_and_creation() {

@@ -118,16 +118,12 @@ impl<'a> PolicyGuard<'a> {
     ) -> Result<(), Refusal> {
         let total = self.total_partitions_after_adding(count);
         self.check_rules(|policy, report| {
-            let current_replica_count = topic
-                .partitions()
-                .next()
-                .map(|partition| reassignment::target_replicas(partition).len());
             let shape = |partitions, replication_factor| TopicShape {
                 partition_count: Some(partitions),
                 replication_factor,
                 ..TopicShape::default()
             };
-            let shape_before = shape(topic.partition_count(), current_replica_count);
+            let shape_before = shape(topic.partition_count(), reassignment::target_factor(topic));
             let shape_after = shape(topic.partition_count() + count, Some(replication_factor));
             policy.report_violations(topic.name(), Some(shape_before), shape_after, report);
             policy.report_total_violations(topic.name(), total, report);

@@ -12,7 +12,7 @@
 //! replaced reassignment that is cancelled can keep unwanted replicas, remove original ones, or never end.
 
 use crate::base::ids::BrokerId;
-use crate::image::{Partition, PartitionView};
+use crate::image::{Partition, PartitionView, TopicView};
 
 /// The lists at the start of a reassignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +53,12 @@ pub fn start(
 /// The replicas after the current reassignment, if any, has ended.
 pub fn target_replicas(partition: PartitionView<'_>) -> Vec<BrokerId> {
     list_difference(&partition.replicas(), partition.removing())
+}
+
+/// The replication factor that new partitions of this topic get: that of its first partition after its reassignment. Kafka
+/// counts the replicas that are being removed too (`ReplicationControlManager.createPartitions`, 4.4.0).
+pub(crate) fn target_factor(topic: TopicView<'_>) -> Option<usize> {
+    topic.partitions().next().map(|partition| target_replicas(partition).len())
 }
 
 /// The number of replicas after the current reassignment, if any, has ended

@@ -56,8 +56,10 @@ function BringBack({ name, offset, time }) {
   const config = Object.entries(before?.config ?? {}).map(
     ([key, value]) => ` \\\n  --config ${quoted(`${key}=${value}`)}`,
   );
+  const [first] = partitions;
+  const factor = first === undefined ? 1 : first.replicas.length - first.removing.length;
   const create = `kafka-topics.sh --bootstrap-server BROKER --create --topic ${quoted(name)} \\
-  --partitions ${partitions.length} --replication-factor ${partitions[0]?.replicas.length ?? 1}${config.join("")}`;
+  --partitions ${partitions.length} --replication-factor ${factor}${config.join("")}`;
   return html`
     <h2>How to bring it back</h2>
     <${RemainingRecords} time=${time} offset=${offset} partitions=${partitions} advice="Do not create the topic again." />
