@@ -53,7 +53,7 @@ pub struct LeaderEligibility<'a> {
 pub struct TopicElectionConfig {
     /// Whether unclean elections are allowed.
     pub unclean: bool,
-    /// `min.insync.replicas`, but never more than the number of replicas.
+    /// `min.insync.replicas`. Each partition limits it to its own number of replicas.
     pub min_isr: usize,
 }
 
@@ -281,21 +281,18 @@ impl<'a> LeaderEligibility<'a> {
 }
 
 impl TopicElectionConfig {
-    /// Reads the configuration of this topic. The number of replicas of its first partition limits `min_isr`
-    /// (`ReplicationControlManager.getTopicEffectiveMinIsr`, 4.3.1).
+    /// Reads the configuration of this topic.
     pub(crate) fn from_topic(
         topic: TopicView<'_>,
         image: &Image,
         layers: &ConfigLayers<'_>,
     ) -> Self {
-        let replicas = topic.partition(0).or_else(|| topic.partitions().next());
-        let replicas = replicas.map_or(0, |partition| partition.replicas().len());
         let resource = ConfigResource::topic(topic.name());
         let overrides = overrides(image, &resource);
         let min_isr = layers.min_insync_replicas(&overrides);
         Self {
             unclean: layers.unclean_leader_election_enable(&overrides),
-            min_isr: usize::try_from(min_isr).unwrap_or(0).min(replicas),
+            min_isr: usize::try_from(min_isr).unwrap_or(0),
         }
     }
 }
@@ -361,7 +358,7 @@ pub(crate) fn offline_replicas_among<'a>(
 mod tests {
     use super::*;
     use crate::rules::configs::{MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE};
-    use crate::rules::test_cluster::{NODE, TestCluster, topic_id};
+    use crate::rules::test_cluster::{NODE, TestCluster, raw_ids, topic_id};
 
     #[test]
     fn most_specific_election_config_applies() {
@@ -386,9 +383,8 @@ mod tests {
             }
             fixture
         };
-        // The cluster-wide setting of a new cluster takes precedence over the file. The file's 9 is limited
-        // by the three replicas.
-        let expected = [(1, false), (1, true), (3, false), (3, true)];
+        // The cluster-wide setting of a new cluster takes precedence over the file.
+        let expected = [(1, false), (1, true), (3, false), (9, true)];
         for (layers, (min_isr, is_unclean)) in expected.into_iter().enumerate() {
             let fixture = fixture(layers);
             let ctx = fixture.decision_context(0);
@@ -399,6 +395,32 @@ mod tests {
                 TopicElectionConfig { unclean: is_unclean, min_isr },
                 "{layers} layers"
             );
+        }
+    }
+
+    #[test]
+    fn each_partition_has_its_own_minimum() {
+        for (first_replicas, min_isr, expected) in [
+            (&[1][..], "2", &[3][..]),
+            (&[1, 2, 3], "2", &[3]),
+            (&[1], "9", &[3, 4]),
+            (&[1, 2, 3], "1", &[]),
+        ] {
+            let mut fixture = TestCluster::new()
+                .with_brokers(4)
+                .with_topic("a", &[first_replicas, &[2, 3, 4]])
+                .with_config(ConfigResource::topic("a"), MIN_INSYNC_REPLICAS, min_isr);
+            for broker in [4, 3].map(BrokerId) {
+                let view = fixture.image.partition(topic_id("a"), 1).unwrap();
+                let record = LeaderEligibility::of(&fixture.decision_context(0)).change(
+                    view.topic(),
+                    &view.to_owned(),
+                    |change| change.leave_isr(broker),
+                );
+                fixture.write_records(record);
+            }
+            let elr = raw_ids(&fixture.image.partition(topic_id("a"), 1).unwrap().elr());
+            assert_eq!(elr, expected, "{first_replicas:?}, minimum {min_isr}");
         }
     }
 

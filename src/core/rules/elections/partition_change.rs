@@ -251,7 +251,8 @@ impl<'a> PartitionChange<'a> {
         if !ctx.elr {
             return self.partition.elr.clone();
         }
-        if self.isr.len() >= ctx.min_isr {
+        // The leader applies this minimum too. Kafka 4.4.0 counts the replicas of partition 0 instead (KAFKA-21266).
+        if self.isr.len() >= ctx.min_isr.min(self.replicas.len()) {
             return Vec::new();
         }
         let previous_members = self.partition.elr.iter().chain(&self.partition.isr);
