@@ -68,7 +68,7 @@ fn cli_checks_broker_stop_demotes_and_cancels_demotion() {
     populate_cluster(&node);
     let run_command = |line| run_yakt(root.path(), &node, line);
     assert_eq!(run_command("can-stop 101"), (0, "Yes: broker 101 can be stopped.\n".to_owned()));
-    let (status, text) = run_command("can-stop 101,102 --wait 1s");
+    let (status, text) = run_command("can-stop 101,102 --strict=false --wait 1s");
     assert_eq!(status, 2);
     expect_test::expect![[r#"
         No: brokers 101, 102 cannot be stopped now.
@@ -117,33 +117,88 @@ fn cli_checks_broker_stop_demotes_and_cancels_demotion() {
     assert_eq!(run_command("demote 101 --cancel").0, 0, "it can be repeated");
 }
 
-#[test]
-fn strict_check_refuses_a_stop_with_a_warning() {
-    let root = temp_directory();
-    let node = start_standalone(root.path(), "info", "");
+/// A stop of broker 101 takes `single` offline, and `pair` below its minimum.
+fn start_with_fragile_topics(root: &Path) -> Node {
+    let node = start_standalone(root, "info", "");
     populate_cluster(&node);
-    let status = |line| run_yakt(root.path(), &node, line).0;
-    assert_eq!(status("can-stop 101 --strict"), 0);
-    let request =
-        requests::set_config_request(requests::TOPIC, "orders", "min.insync.replicas", "3");
+    for (name, replicas) in [("single", &[101][..]), ("pair", &[101, 102])] {
+        let body = json!({"name": "TopicRecord", "fields": {"name": name}}).to_string();
+        let id = &http_request(&node, "POST", "/create_topic", &body).1["topicUUID"];
+        let fields = json!({"topicUUID": id, "partitionId": 0, "replicas": replicas});
+        let body = json!({"name": "PartitionRecord", "fields": fields}).to_string();
+        assert_eq!(http_request(&node, "POST", "/create_partition", &body).0, 200);
+    }
+    let request = requests::set_config_request(requests::TOPIC, "pair", "min.insync.replicas", "2");
     assert_eq!(node.send_request(&request, 1).responses[0].error_code, 0);
-    let lines = [
-        "can-stop 101",
-        "can-stop 101 --strict",
-        "demote 101 --if-can-stop --strict",
-        "demote 101 --yes --strict",
-    ];
-    assert_eq!(lines.map(status), [0, 2, 2, 1]);
-    let can_stop =
-        |query| node.get_json(&format!("/v1/brokers/101/can-stop?{query}"))["can_stop"].clone();
-    assert_eq!(["strict=false", "strict=true"].map(can_stop), [true, false]);
-    assert_eq!(http_request(&node, "GET", "/v1/brokers/101/can-stop?strict=1", "").0, 400);
-    let demote =
-        |query| http_request(&node, "POST", &format!("/v1/brokers/101/demote?{query}"), "").0;
-    assert_eq!(
-        ["strict=true", "if_can_stop=true&strict=true", "if_can_stop=true"].map(demote),
-        [400, 409, 200]
-    );
+    node
+}
+
+#[test]
+fn commands_approve_only_an_outage_that_is_accepted() {
+    let root = temp_directory();
+    let node = start_with_fragile_topics(root.path());
+    let remedy = "--accept-outage pair,single";
+    // A command that waited would end with the status 1.
+    for (line, expected_status, expected_text) in [
+        ("can-stop 101", 2, remedy),
+        ("can-stop 101 --strict", 2, remedy),
+        ("can-stop 101 --strict=true --wait --timeout 1m", 2, remedy),
+        ("demote 101 --if-can-stop", 2, remedy),
+        ("demote 101 --if-can-stop --wait --timeout 1m", 2, remedy),
+        ("can-stop 101 --accept-outage single", 2, "`--accept-outage pair`"),
+        ("can-stop 101,102 --accept-outage single,pair", 2, "`--accept-outage orders`"),
+        ("can-stop 3000 --wait --timeout 1m", 2, "--strict=false"),
+        ("can-stop 3000 --strict=false", 0, "Warning: Metadata writes would be unavailable"),
+        ("can-stop 101 --strict=false", 0, "Warning: 1 partition would be offline"),
+        ("can-stop 101 --accept-outage single --accept-outage pair", 0, "Yes"),
+        ("can-stop 101 --accept-outage *", 1, "Topic name is invalid"),
+        ("can-stop 101 --strict=no", 1, "invalid value"),
+        ("demote 101 --yes --strict", 1, "--if-can-stop"),
+        ("demote 101 --yes --accept-outage pair", 1, "--if-can-stop"),
+        ("demote 101 --cancel --accept-outage pair", 1, "--cancel"),
+        ("demote 101 --if-can-stop --accept-outage pair,single --wait", 0, "is demoted"),
+        ("demote 101 --cancel --wait", 0, "is not demoted"),
+        ("demote 101 --if-can-stop --strict=false", 0, "is demoted"),
+    ] {
+        let (status, text) = run_yakt(root.path(), &node, line);
+        assert!(status == expected_status && text.contains(expected_text), "{line}: {text}");
+    }
+}
+
+#[test]
+fn routes_approve_only_an_outage_that_is_accepted() {
+    let root = temp_directory();
+    let node = start_with_fragile_topics(root.path());
+    for (query, can_stop) in [
+        ("", false),
+        ("strict=true", false),
+        ("accept_outage=", false),
+        ("accept_outage=pair", false),
+        ("accept_outage=pair,single", true),
+        ("strict=false", true),
+    ] {
+        let report = node.get_json(&format!("/v1/brokers/101/can-stop?{query}"));
+        assert_eq!(
+            [&report["can_stop"], &report["is_permanent"]],
+            [can_stop, !can_stop],
+            "{query}"
+        );
+    }
+    for (method, path, expected) in [
+        ("GET", "can-stop?strict=1", 400),
+        ("GET", "can-stop?accept_outage=a*", 400),
+        ("POST", "demote?strict=true", 400),
+        ("POST", "demote?accept_outage=pair", 400),
+        ("POST", "demote?if_can_stop=true", 409),
+        ("POST", "demote?if_can_stop=true&accept_outage=pair", 409),
+        ("POST", "demote?if_can_stop=true&accept_outage=pair,single", 200),
+        ("DELETE", "demote", 200),
+        ("POST", "demote?if_can_stop=true&strict=false", 200),
+    ] {
+        let (status, body) = http_request(&node, method, &format!("/v1/brokers/101/{path}"), "");
+        assert_eq!(status, expected, "{path}: {body}");
+        assert!(status != 409 || body.to_string().contains("single`"), "{body}");
+    }
 }
 
 #[test]

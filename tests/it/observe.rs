@@ -270,7 +270,7 @@ async fn observer_shows_only_committed_records_and_sends_only_reads() {
         (&entry["principal"], &entry["changes"][0]["action"]),
         (&Value::Null, &json!("topic.create"))
     );
-    let stop_report = setup.get("/v1/brokers/1/can-stop").await;
+    let stop_report = setup.get("/v1/brokers/1/can-stop?accept_outage=later").await;
     assert!(
         stop_report["can_stop"] == true && stop_report["warnings"].to_string().contains("advice"),
         "{stop_report}"
@@ -570,7 +570,7 @@ async fn commands_read_from_apache_controllers_and_refuse_to_write() {
         assert!(!output.contains("never-committed") && !output.contains(PASSWORD), "{output}");
     }
     setup.expect(&["diff", "--since", &offset], 1, "second").await;
-    setup.expect(&["can-stop", "1"], 0, "This is advice").await;
+    setup.expect(&["can-stop", "1", "--accept-outage", "second"], 0, "This is advice").await;
     setup.expect(&["can-stop", "1,2"], 2, "1 partition would be below min.insync.replicas").await;
     fs::write(setup.path("rules"), "large.partitions=2..\n").unwrap();
     let output =
@@ -635,7 +635,7 @@ async fn can_stop_names_what_it_does_not_know_and_counts_only_on_brokers_that_fe
     let setup = Setup::new();
     let quorum = &setup.quorum;
     quorum.state().silent_brokers = vec![2];
-    setup.expect(&["can-stop", "1", "--strict"], 0, "This is advice").await;
+    setup.expect(&["can-stop", "1"], 0, "This is advice").await;
     // Broker 2 has stopped fetching, and is still in the ISR.
     quorum.state().brokers = vec![1, 3];
     setup.expect(&["can-stop", "1"], 2, "Counted as stopped (no recent heartbeat): broker 2").await;
@@ -653,8 +653,7 @@ async fn can_stop_names_what_it_does_not_know_and_counts_only_on_brokers_that_fe
             "process.roles=broker\ncontroller.listener.names=CONTROLLER\n{servers}\n{line}\n"
         );
         fs::write(setup.path("broker.properties"), file).unwrap();
-        let mut command =
-            yakt_command(setup.root.path(), &["can-stop", "1", "broker.properties", "--strict"]);
+        let mut command = yakt_command(setup.root.path(), &["can-stop", "1", "broker.properties"]);
         let log = setup.path(&format!("file-{status}.out"));
         expect_exit(Process::spawn_with_log(&mut command, &log).unwrap(), status, expected).await;
     }

@@ -10,6 +10,7 @@
 //! | [`demotions`] | the demoted brokers, as keys of the stored state |
 //! | [`leader_transfer`] | the task that moves leadership off demoted brokers, and back after a cancellation |
 //! | [`stop_check`] `stop_effect` `min_isr_lookup` | whether nodes can be stopped |
+//! | `permanent_obstacles` | whether waiting can change a no |
 //! | [`demotion_report`] | what commands and HTTP show of a demotion |
 
 // The simulator uses this module and `protected_replicas`.
@@ -18,9 +19,12 @@ pub mod demotion_report;
 pub mod demotions;
 pub mod leader_transfer;
 pub mod min_isr_lookup;
+mod permanent_obstacles;
 pub mod protected_replicas;
 pub mod stop_check;
 mod stop_effect;
+#[cfg(test)]
+mod strict_check_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]

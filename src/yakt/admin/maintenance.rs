@@ -28,13 +28,12 @@ pub(crate) async fn change_policy(
     send_operation(controllers, &request).await
 }
 
-/// Whether these nodes can be stopped, as the leader reports it.
+/// Whether these nodes can be stopped, as the leader reports it. The check is not strict, so that one of two voters can be
+/// removed.
 pub(crate) async fn fetch_stop_report(
     controllers: &BootstrapControllers,
     nodes: &[i32],
 ) -> Result<StopReport> {
-    let (nodes, action) = (nodes.to_vec(), MaintenanceAction::CanStop);
-    let request =
-        MaintenanceRequest { nodes, action, is_dry_run: false, is_command: true, is_strict: false };
-    send_operation(controllers, &CanStop(request)).await
+    let request = MaintenanceRequest::new(nodes.to_vec(), MaintenanceAction::CanStop);
+    send_operation(controllers, &CanStop(MaintenanceRequest { is_strict: false, ..request })).await
 }

@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args};
 
 use super::backup::parse_bounded_duration;
 use super::cluster_args::ClusterArgs;
-use super::list_entries::parse_number_entry;
+use super::list_entries::{parse_name_entry, parse_number_entry};
 use super::stdout_lines::{StdoutClosed, escape_strings};
 use super::text_table::format_table;
 use super::waiting::TimeLimit;
@@ -27,6 +27,25 @@ const EXIT_REFUSED: u8 = 2;
 /// Most partitions that are listed without `--all`.
 const LISTED_MAX: usize = 20;
 
+/// The options of a check.
+#[derive(Debug, Args)]
+struct CheckArgs {
+    /// Let these topics go offline or below min.insync.replicas. A stop that can lose their records is still refused.
+    #[arg(long, value_name = "TOPIC,...", value_delimiter = ',', value_parser = parse_name_entry)]
+    accept_outage: Vec<String>,
+    /// With false, accept each outage that any single stop causes, as with one replica or one controller, and only warn of
+    /// it. The default is true.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    strict: Option<bool>,
+}
+
+impl CheckArgs {
+    fn request(&self, nodes: &[i32], action: MaintenanceAction) -> MaintenanceRequest {
+        MaintenanceRequest::new(nodes.to_vec(), action)
+            .with_check(self.strict, self.accept_outage.clone())
+    }
+}
+
 #[derive(Debug, Args)]
 pub(super) struct CanStopArgs {
     /// The ids of brokers or controllers that are stopped together, separated by commas.
@@ -34,10 +53,9 @@ pub(super) struct CanStopArgs {
     nodes: Vec<i32>,
     #[command(flatten)]
     cluster: ClusterArgs,
-    /// Say no if the stop has a warning, such as for a topic with no more replicas than min.insync.replicas.
-    #[arg(long)]
-    strict: bool,
-    /// Wait until they can be stopped, at most for this time, such as 10m.
+    #[command(flatten)]
+    check: CheckArgs,
+    /// Wait until they can be stopped, at most for this time, such as 10m. If waiting cannot help, the answer comes at once.
     #[arg(long, value_name = "TIME", value_parser = parse_bounded_duration)]
     wait: Option<Option<Duration>>,
     /// List up to 1,000 partitions instead of 20.
@@ -50,6 +68,7 @@ pub(super) struct CanStopArgs {
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("change").multiple(true).args(["yes", "if_can_stop", "cancel"])))]
+#[command(mut_group("CheckArgs", |group| group.requires("if_can_stop").conflicts_with("cancel")))]
 pub(super) struct DemoteArgs {
     /// The ids of the brokers, separated by commas.
     #[arg(value_name = "ID,...", value_delimiter = ',', value_parser = parse_number_entry, num_args = 1, required = true, action = clap::ArgAction::Set)]
@@ -62,9 +81,8 @@ pub(super) struct DemoteArgs {
     /// Demote the brokers only if none of them is demoted, and they can be stopped together with all demoted brokers.
     #[arg(long, conflicts_with = "cancel")]
     if_can_stop: bool,
-    /// With --if-can-stop: change nothing if the stop has a warning.
-    #[arg(long, requires = "if_can_stop", conflicts_with = "cancel")]
-    strict: bool,
+    #[command(flatten)]
+    check: CheckArgs,
     /// End the demotion. The brokers are elected where they are the preferred leaders, when they have caught up on all their replicas.
     #[arg(long)]
     cancel: bool,
@@ -83,19 +101,11 @@ pub(super) struct DemoteArgs {
 /// The exit status is 0 if the nodes can be stopped, 2 if not, and 1 if no controller answers.
 pub(super) fn run_can_stop(args: &CanStopArgs) -> anyhow::Result<ExitCode> {
     let controllers = args.cluster.bootstrap_controllers()?;
-    let (nodes, action) = (args.nodes.clone(), MaintenanceAction::CanStop);
-    let request = MaintenanceRequest {
-        nodes,
-        action,
-        is_dry_run: false,
-        is_command: true,
-        is_strict: args.strict,
-    };
-    let operation = CanStop(request);
+    let operation = CanStop(args.check.request(&args.nodes, MaintenanceAction::CanStop));
     let check = async || send_operation(&controllers, &operation).await;
     let report = block_on(async {
         let first_report = check().await?;
-        TimeLimit::of_wait(args.wait).repeat_request(Ok(first_report), check, refusal_reasons).await
+        TimeLimit::of_wait(args.wait).repeat_request(Ok(first_report), check, reasons_to_wait).await
     })??;
     let text = if args.json {
         serde_json::to_string_pretty(&report)?
@@ -114,23 +124,14 @@ pub(super) fn run_demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
         _ => MaintenanceAction::Demote,
     };
     let is_dry_run = action == MaintenanceAction::Demote && !args.yes;
-    let send = async |action: MaintenanceAction| {
-        let nodes = args.brokers.clone();
-        let request = MaintenanceRequest {
-            nodes,
-            action,
-            is_dry_run,
-            is_command: true,
-            is_strict: args.strict,
-        };
-        send_operation(&controllers, &Demote(request)).await
-    };
+    let change =
+        Demote(MaintenanceRequest { is_dry_run, ..args.check.request(&args.brokers, action) });
+    let send = async || send_operation(&controllers, &change).await;
     let report = block_on(async {
         let limit = TimeLimit::of_wait(args.wait);
-        let first_report = send(action).await?;
-        let refusal = |report: &DemotionReport| refusal_reasons(report.refusal()?);
-        let change_report =
-            limit.repeat_request(Ok(first_report), async || send(action).await, refusal).await?;
+        let first_report = send().await?;
+        let refusal = |report: &DemotionReport| reasons_to_wait(report.refusal()?);
+        let change_report = limit.repeat_request(Ok(first_report), send, refusal).await?;
         if change_report.refusal().is_some() {
             return anyhow::Ok(change_report);
         }
@@ -141,7 +142,9 @@ pub(super) fn run_demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
             sentences.extend(report.warnings.iter().filter(|_| args.cancel).map(String::as_str));
             (!report.is_settled()).then(|| sentences.join(". "))
         };
-        let show = async || send(MaintenanceAction::Show).await;
+        let question =
+            Demote(MaintenanceRequest::new(args.brokers.clone(), MaintenanceAction::Show));
+        let show = async || send_operation(&controllers, &question).await;
         let last_report = limit.repeat_request(Ok(change_report), show, unsettled_reason).await?;
         // A warning of a demotion still matters once the leaders have moved. One of a cancellation only explains the wait.
         let warnings = if args.cancel { last_report.warnings } else { first_warnings };
@@ -160,8 +163,9 @@ pub(super) fn run_demote(args: &DemoteArgs) -> anyhow::Result<ExitCode> {
     print_outcome(&text, report.refusal().is_none() && is_as_requested && !is_late)
 }
 
-pub(super) fn refusal_reasons(report: &StopReport) -> Option<String> {
-    (!report.can_stop).then(|| report.reasons.join(". "))
+/// The reasons of a no that can still become a yes.
+pub(super) fn reasons_to_wait(report: &StopReport) -> Option<String> {
+    (!report.can_stop && !report.is_permanent).then(|| report.reasons.join(". "))
 }
 
 /// A closed standard output does not change the exit status, because scripts stop a node after a 0.

@@ -10,7 +10,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::AddRaftVoterRequest;
 
 use super::cluster_args::{ClusterArgs, ConnectionArgs};
-use super::maintenance::{print_outcome, refusal_reasons};
+use super::maintenance::{print_outcome, reasons_to_wait};
 use super::waiting::{TimeLimit, print_waiting};
 use super::{block_on, load_settings, print_line};
 use crate::admin::maintenance::fetch_stop_report;
@@ -185,7 +185,7 @@ impl VoterCommand {
         let nodes = [number];
         let check = async || Box::pin(fetch_stop_report(&self.controllers, &nodes)).await;
         let limit = TimeLimit::new(CATCH_UP_TIME_MAX).reporting_to(self.report_wait);
-        let report = limit.repeat_request(check().await, check, refusal_reasons).await?;
+        let report = limit.repeat_request(check().await, check, reasons_to_wait).await?;
         if !report.can_stop {
             let reasons = report.reasons.iter().map(|it| format!("\n  {}.", escape_line(it)));
             let reasons: String = reasons.collect();

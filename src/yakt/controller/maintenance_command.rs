@@ -23,14 +23,18 @@ use yakt_core::rules::maintenance::stop_check::{StopCheck, StopReport, is_broker
 const VOTERS_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Pause between two looks at the heartbeats.
 const BROKERS_POLL_INTERVAL: Duration = Duration::from_millis(100);
-const OLDER_LEADER: &str = "it does not know --strict";
+const OLDER_LEADER: &str = "it does not know --accept-outage";
 
 static REPORT_QUEUE: LazyLock<LargeReadQueue> =
     LazyLock::new(|| LargeReadQueue::new("stop-checks"));
 
-/// Older leaders would ignore `is_strict`, and say yes.
+/// Older leaders would ignore `is_strict`, and say yes. They would ignore `accepted_topics`, and let `--wait` last for ever.
 fn operation_name(request: &MaintenanceRequest) -> &'static str {
-    if request.is_strict { "StrictMaintenance" } else { "Maintenance" }
+    match (request.accepted_topics.is_empty(), request.is_strict) {
+        (false, _) => "MaintenanceWithOutage",
+        (true, true) => "StrictMaintenance",
+        (true, false) => "Maintenance",
+    }
 }
 
 /// A request with the action `CanStop`.
@@ -124,14 +128,20 @@ async fn check_stop<O: Operation>(
     // This also waits until earlier writes are committed.
     let first_decision = run.decide(move |operation, ctx| {
         let request = request_of(operation);
-        request.check_nodes(ctx)?;
+        request.validate(ctx)?;
         let needs_brokers = request.needs_stop_check(ctx.image)
             && request.node_ids().iter().any(|id| is_broker(ctx.image, *id));
         Ok(Decision::answer((RequestMark::now(ctx), ctx.now, needs_brokers)))
     });
     let (arrival, began, needs_brokers) = first_decision.await?;
     let nodes = request_of(&run.operation).node_ids();
-    let check = StopCheck { nodes: &nodes, unresponsive_brokers: &[], demoted_brokers: &[], began };
+    let check = StopCheck {
+        nodes: &nodes,
+        unresponsive_brokers: &[],
+        demoted_brokers: &[],
+        accepted_topics: &[],
+        began,
+    };
     let heartbeat = Duration::from_millis(run.router.settings.raft_heartbeat_ms);
     let mut published_state = run.router.published.clone();
     let is_enough = |state: &Arc<PublishedState>| !check.is_refused_by_quorum(&state.quorum);
@@ -171,6 +181,22 @@ async fn wait_for_brokers<O: Operation>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use yakt_core::api::yakt_only::MaintenanceAction;
+
+    #[test]
+    fn older_leaders_refuse_a_check_whose_options_they_do_not_know() {
+        let name = |action, is_strict, topics: &[&str]| {
+            let topics = topics.iter().map(ToString::to_string).collect();
+            operation_name(&MaintenanceRequest::new(vec![1], action).with_check(is_strict, topics))
+        };
+        let conditional_demotion = MaintenanceAction::DemoteIfCanStop(Default::default());
+        for action in [MaintenanceAction::CanStop, conditional_demotion] {
+            assert_eq!(name(action, None, &[]), "StrictMaintenance");
+            assert_eq!(name(action, Some(false), &[]), "Maintenance");
+            assert_eq!(name(action, None, &["a"]), "MaintenanceWithOutage");
+        }
+        assert_eq!(name(MaintenanceAction::Cancel, None, &[]), "Maintenance");
+    }
 
     /// Requests travel between releases. These are from 0.7.0.
     #[test]

@@ -92,7 +92,7 @@ pub(super) enum AnyOperation {
     Policy(PolicyRequest),
     Elect(ElectRequest),
     FindMarkedPartitions(FindMarkedPartitions),
-    #[serde(alias = "StrictMaintenance")]
+    #[serde(alias = "StrictMaintenance", alias = "MaintenanceWithOutage")]
     Maintenance(MaintenanceRequest),
 }
 

@@ -38,7 +38,7 @@ fn arguments_are_accepted_or_the_cause_is_named() {
     std::fs::write(root.join("upper"), "process.roles=CONTROLLER\n").unwrap();
     std::fs::write(root.join("rules"), "all.config.retention.ms=1h30m..1w\n").unwrap();
     for (line, status, expected) in [
-        ("can-stop|101, 102|@|--json", 0, "101,\n    102\n"),
+        ("can-stop|101, 102|@|--accept-outage|a, b|--json", 0, "101,\n    102\n"),
         ("demote| 101 ,102|@|--json", 0, "\"id\": 102"),
         ("rebalance|@|--topic|a, b|--json", 0, "rebalance of a, b"),
         ("rebalance|@|--exclude|a, b|--json", 0, "rebalance except a, b"),

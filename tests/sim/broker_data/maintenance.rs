@@ -146,11 +146,8 @@ impl Cluster {
         arrival: Option<RequestMark>,
     ) -> bool {
         let request = MaintenanceRequest {
-            nodes: vec![broker.0],
-            action,
-            is_dry_run: false,
-            is_command: true,
             is_strict: false,
+            ..MaintenanceRequest::new(vec![broker.0], action)
         };
         let refusal = self.decide(move |ctx| {
             request.change_demotions(ctx, arrival.unwrap_or_else(|| RequestMark::now(ctx)))

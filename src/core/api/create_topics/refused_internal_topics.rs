@@ -55,7 +55,7 @@ fn explain_refusal(
         ResponseError::TopicAlreadyExists => return None,
         ResponseError::InvalidReplicationFactor => format!(
             " Start more brokers, or lower {key} in the files of all brokers and \
-             restart them. Check each stop with yakt can-stop --strict."
+             restart them. Check each stop with yakt can-stop."
         ),
         ResponseError::TopicAuthorizationFailed => {
             format!(

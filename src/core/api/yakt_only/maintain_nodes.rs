@@ -9,20 +9,24 @@ use std::collections::BTreeSet;
 use kafka_protocol::error::ResponseError;
 use serde::{Deserialize, Serialize};
 
-use crate::base::ids::{BrokerId, Millis, Uuid};
+use crate::base::ids::{ApiKey, BrokerId, Millis, Uuid};
 use crate::base::refusal::{self, Refusal, invalid_request};
 use crate::image::Image;
 use crate::records::Record;
+use crate::rules::access::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use crate::rules::maintenance::broker_reliability::{BrokerDoubts, RequestMark};
 use crate::rules::maintenance::demotion_report::DemotionReport;
 use crate::rules::maintenance::demotions::{DemotionState, Demotions};
 use crate::rules::maintenance::doubts_for_stop;
 use crate::rules::maintenance::stop_check::{StopCheck, StopReport, is_broker, is_controller};
 use crate::rules::stored_state::move_intent::MoveIntent;
+use crate::rules::topics::topic_names::check_topic_name;
 use crate::rules::{Decision, DecisionContext, ReadContext};
 
 /// Most nodes in one request.
 const NODES_PER_REQUEST_MAX: usize = 1_000;
+/// Most topics whose outage one request accepts.
+const ACCEPTED_TOPICS_MAX: usize = 10_000;
 
 const MOVES_WARNING: &str = "The controller is moving partitions, and its next moves can change this answer. `yakt demote \
     --if-can-stop` keeps them from doing so";
@@ -40,9 +44,12 @@ pub struct MaintenanceRequest {
     pub is_dry_run: bool,
     /// Whether a command sends it, and not the HTTP API.
     pub is_command: bool,
-    /// Whether a warning refuses the stop.
+    /// Whether a warning refuses the stop. Requests of earlier releases omit it if it is false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_strict: bool,
+    /// The topics whose outage does not prevent the stop. They need not exist.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub accepted_topics: Vec<String>,
 }
 
 /// What a [`MaintenanceRequest`] does.
@@ -62,6 +69,19 @@ pub enum MaintenanceAction {
 }
 
 impl MaintenanceRequest {
+    /// The request of a command without options. If its action has a check, that is strict.
+    pub fn new(nodes: Vec<i32>, action: MaintenanceAction) -> Self {
+        let is_strict =
+            matches!(action, MaintenanceAction::CanStop | MaintenanceAction::DemoteIfCanStop(_));
+        let accepted_topics = Vec::new();
+        Self { nodes, action, is_dry_run: false, is_command: true, is_strict, accepted_topics }
+    }
+
+    /// This request with the options of its check.
+    pub fn with_check(self, is_strict: Option<bool>, accepted_topics: Vec<String>) -> Self {
+        Self { is_strict: is_strict.unwrap_or(self.is_strict), accepted_topics, ..self }
+    }
+
     /// Whether its action only reads.
     pub fn is_read(&self) -> bool {
         matches!(self.action, MaintenanceAction::CanStop | MaintenanceAction::Show)
@@ -103,14 +123,15 @@ impl MaintenanceRequest {
             nodes: &self.node_ids(),
             unresponsive_brokers: &unresponsive_ids,
             demoted_brokers: &demoted_brokers,
+            accepted_topics: &self.accepted_topics,
             began,
         };
-        let mut report = check.report(view, doubts);
+        let (mut report, permanent_reasons) = check.report(view, doubts);
         if takes_no_lock && !report.brokers.is_empty() && may_start_moves(view.image) {
             report.warnings.push(MOVES_WARNING.to_owned());
         }
         if self.is_strict {
-            report.make_strict();
+            report.make_strict(permanent_reasons);
         }
         // `yakt observe` is not a member of the quorum.
         let is_observer = view.quorum.observes_apache();
@@ -138,7 +159,7 @@ impl MaintenanceRequest {
         ctx: &DecisionContext<'_>,
         request: RequestMark,
     ) -> Result<Decision<Option<StopReport>>, Refusal> {
-        self.check_nodes(ctx)?;
+        self.validate(ctx)?;
         let report = self.stop_report(ctx, &doubts_for_stop(ctx, request), ctx.now);
         Ok(match report.filter(|report| !report.can_stop) {
             None => Decision::write(self.demotion_records(ctx.image), None),
@@ -146,8 +167,9 @@ impl MaintenanceRequest {
         })
     }
 
-    /// Refuses ids that do not fit the action.
-    pub fn check_nodes(&self, view: &ReadContext<'_>) -> Result<(), Refusal> {
+    /// Refuses ids that do not fit the action, and topics that the caller may not name.
+    pub fn validate(&self, view: &ReadContext<'_>) -> Result<(), Refusal> {
+        self.check_accepted_topics(view)?;
         if !(1..=NODES_PER_REQUEST_MAX).contains(&self.nodes.len()) {
             return Err(invalid_request(format!(
                 "A request must name 1 to {NODES_PER_REQUEST_MAX} nodes."
@@ -176,6 +198,25 @@ impl MaintenanceRequest {
                 _ => format!("Broker {} is not registered.", id.0),
             };
             return Err(Refusal::new(ResponseError::BrokerIdNotRegistered, text));
+        }
+        Ok(())
+    }
+
+    /// An accepted topic changes the answer only if it exists, so the caller must be allowed to describe it.
+    fn check_accepted_topics(&self, view: &ReadContext<'_>) -> Result<(), Refusal> {
+        if self.accepted_topics.len() > ACCEPTED_TOPICS_MAX {
+            return Err(invalid_request(format!(
+                "A request can accept the outage of at most {ACCEPTED_TOPICS_MAX} topics."
+            )));
+        }
+        let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
+        for name in &self.accepted_topics {
+            check_topic_name(name)?;
+            if !authorizer.may(AclOperation::Describe, AclResource::Topic(name)) {
+                let text =
+                    format!("To accept the outage of topic {name}, you need Describe on it.");
+                return Err(Refusal::new(ResponseError::TopicAuthorizationFailed, text));
+            }
         }
         Ok(())
     }

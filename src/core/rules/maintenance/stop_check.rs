@@ -1,9 +1,8 @@
 //! Whether brokers and controllers can be stopped now.
 //!
 //! A stop is refused if it would take a partition offline or below `min.insync.replicas`, take a running replica from a
-//! partition without a leader, or leave the quorum without a majority. The exception is what the stop of any single node causes
-//! while all others are healthy, as for a partition with one replica. Waiting cannot help there, so it is a warning. A strict
-//! check refuses every stop that has a warning.
+//! partition without a leader, or leave the quorum without a majority. A check that is not strict only warns of what the stop
+//! of any single node causes while all others are healthy, as for a partition with one replica.
 //!
 //! A `min.insync.replicas` that is unknown counts as any value. So the answer is yes only if it is yes for each of them.
 
@@ -14,11 +13,14 @@ use utoipa::ToSchema;
 
 use super::broker_reliability::{BrokerDoubt, BrokerDoubts};
 use super::min_isr_lookup::{MIN_ISR_REMEDY, MinIsrLookup};
+use super::permanent_obstacles::{PermanentShortfalls, is_shortfall_permanent, voters_reason};
 use super::stop_effect::{PartitionOutcome, StoppedBrokers};
 use crate::base::ids::{ApiKey, BrokerId, Millis, QuorumView, Voter};
+use crate::base::text::phrases::count_text;
 use crate::image::{Image, PartitionCursor, PartitionView};
 use crate::rules::ReadContext;
 use crate::rules::access::authorize::{AclOperation, AclResource, RequestAuthorizer};
+use crate::rules::stored_state::move_intent::MoveIntent;
 
 pub use crate::base::text::phrases::nodes_text;
 
@@ -36,13 +38,16 @@ pub struct StopReport {
     pub controllers: Vec<i32>,
     /// Whether all of them can be stopped together.
     pub can_stop: bool,
+    /// Whether waiting does not help: the answer stays no until replicas or voters change. It is false with `strict=false`.
+    #[serde(default)]
+    pub is_permanent: bool,
     /// What prevents the stop, one sentence each.
     pub reasons: Vec<String>,
-    /// What the stop causes or risks, one sentence each. It does not prevent the stop; a strict check makes it a reason.
+    /// What does not prevent the stop, one sentence each. With `strict=false`, that includes outages.
     pub warnings: Vec<String>,
     /// Number of partitions that prevent the stop.
     pub blocking_count: usize,
-    /// Number of partitions that the stop of any one of their brokers affects.
+    /// With `strict=false`: number of partitions that the stop of any one of their brokers affects.
     pub unavoidable_count: usize,
     /// Up to 1,000 of both kinds, the blocking ones first. Topics that the caller may not describe are left out.
     pub partitions: Vec<AffectedPartition>,
@@ -87,6 +92,8 @@ pub struct StopCheck<'a> {
     pub unresponsive_brokers: &'a [BrokerId],
     /// Brokers that count as stopped because they are demoted. None of them can be among the nodes to stop.
     pub demoted_brokers: &'a [BrokerId],
+    /// The topics whose outage does not prevent the stop.
+    pub accepted_topics: &'a [String],
     /// A voter counts as running if it has synced the whole log since this time. That holds for the leader, too.
     pub began: Millis,
 }
@@ -106,6 +113,7 @@ struct StopImpact {
     possibly_blocking: UndecidedPartitions,
     /// Those that it can only make unavoidable.
     possibly_unavoidable: UndecidedPartitions,
+    permanent_shortfalls: PermanentShortfalls,
 }
 
 /// Partitions whose minimum is unknown.
@@ -126,19 +134,26 @@ struct AffectedPartitions {
 }
 
 impl StopReport {
-    /// Makes each warning a reason against the stop.
-    pub(crate) fn make_strict(&mut self) {
-        let reasons = self.warnings.drain(..).map(|warning| format!("{warning} (strict)"));
-        self.reasons.extend(reasons);
+    /// Makes each warning a reason against the stop, and adds the reasons for which waiting does not help.
+    pub(crate) fn make_strict(&mut self, permanent_reasons: Vec<String>) {
+        self.reasons.append(&mut self.warnings);
         self.can_stop = self.reasons.is_empty();
+        self.is_permanent = !permanent_reasons.is_empty();
+        debug_assert!(!(self.can_stop && self.is_permanent), "what holds for good holds now");
+        self.reasons.extend(permanent_reasons);
         self.blocking_count += std::mem::take(&mut self.unavoidable_count);
         self.partitions.iter_mut().for_each(|partition| partition.is_blocking = true);
     }
 }
 
 impl StopCheck<'_> {
-    /// The result. It reads all partitions of the brokers. `doubts` has the causes for which the unresponsive brokers count as stopped.
-    pub fn report(&self, view: &ReadContext<'_>, doubts: &BrokerDoubts) -> StopReport {
+    /// The result with its warnings, and the argument of [`StopReport::make_strict`]. It reads all partitions of the brokers.
+    /// `doubts` has the causes for which the unresponsive brokers count as stopped.
+    pub(crate) fn report(
+        &self,
+        view: &ReadContext<'_>,
+        doubts: &BrokerDoubts,
+    ) -> (StopReport, Vec<String>) {
         let nodes = self.nodes.iter().copied();
         let brokers: Vec<_> = nodes.clone().filter(|id| is_broker(view.image, *id)).collect();
         let StopImpact {
@@ -149,6 +164,7 @@ impl StopCheck<'_> {
             elr_count,
             possibly_blocking,
             possibly_unavoidable,
+            permanent_shortfalls,
         } = self.stop_impact(view, &brokers, doubts);
         let mut report = StopReport {
             brokers: raw_ids(&brokers),
@@ -206,7 +222,9 @@ impl StopCheck<'_> {
             report.partitions.extend(partitions);
         }
         report.partitions.truncate(AFFECTED_LISTED_MAX);
-        report
+        let permanent_reasons =
+            [permanent_shortfalls.reason(), voters_reason(view.quorum, self.nodes)];
+        (report, permanent_reasons.into_iter().flatten().collect())
     }
 
     /// Whether the voters prevent the stop. That can change as soon as the leader publishes newer positions.
@@ -256,13 +274,16 @@ impl StopCheck<'_> {
             ids.sort_unstable();
             ids
         });
+        let mut accepted_topics: Vec<_> = self.accepted_topics.iter().map(String::as_str).collect();
+        accepted_topics.sort_unstable();
         let stopped_brokers = StoppedBrokers {
             requested: brokers,
             demoted: &demoted,
             unreliable: &unreliable,
             doubts,
+            accepted_topics: &accepted_topics,
         };
-        let min_isrs = MinIsrLookup::of(view);
+        let (min_isrs, intent) = (MinIsrLookup::of(view), MoveIntent::of(view.image));
         let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
         // The partitions of a topic mostly follow each other.
         let mut last_topic: Option<(&str, bool)> = None;
@@ -309,6 +330,9 @@ impl StopCheck<'_> {
             last_topic.take_if(|(name, _)| *name != topic);
             let visibility =
                 || (topic, authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic)));
+            if is_shortfall_permanent(partition, &stopped_brokers, &min_isrs, &intent) {
+                impact.permanent_shortfalls.add(topic, last_topic.get_or_insert_with(visibility).1);
+            }
             if affected_partitions.listed_partitions.len() < AFFECTED_LISTED_MAX
                 && last_topic.get_or_insert_with(visibility).1
             {
@@ -370,7 +394,7 @@ pub(super) fn elr_warning(count: usize) -> Option<String> {
 }
 
 fn partitions_text(count: usize) -> String {
-    format!("{count} partition{}", if count == 1 { "" } else { "s" })
+    count_text(count, "partition")
 }
 
 /// The partitions that have a replica on one of these brokers, each once. `brokers` is sorted.

@@ -18,6 +18,8 @@ pub(super) struct StoppedBrokers<'a> {
     pub(super) unreliable: &'a [BrokerId],
     /// The causes for that, as far as they are known.
     pub(super) doubts: &'a BrokerDoubts,
+    /// The topics whose outage the request accepts.
+    pub(super) accepted_topics: &'a [&'a str],
 }
 
 /// What a stop does to a partition that it affects.
@@ -162,6 +164,23 @@ impl StoppedBrokers<'_> {
         self.requested.binary_search(&id).is_ok()
     }
 
+    pub(super) fn accepts_outage_of(&self, partition: PartitionView<'_>) -> bool {
+        self.accepted_topics.binary_search(&partition.topic_name()).is_ok()
+    }
+
+    /// Whether the request accepts this shortfall. An accepted outage is no accepted loss: if the last replica in sync stops
+    /// while another one is behind, that one can be elected, and the records that it lacks are lost.
+    fn accepts(
+        &self,
+        partition: PartitionView<'_>,
+        shortfall: &ReplicaShortfall,
+        replicas: &[BrokerId],
+    ) -> bool {
+        let stops_in_sync = |id: &BrokerId| shortfall.isr.contains(id) && self.may_be_stopped(*id);
+        self.accepts_outage_of(partition)
+            && (!shortfall.isr_after.is_empty() || replicas.iter().all(stops_in_sync))
+    }
+
     fn may_be_stopped(&self, id: BrokerId) -> bool {
         self.is_requested(id) || self.demoted.binary_search(&id).is_ok()
     }
@@ -197,6 +216,9 @@ impl StoppedBrokers<'_> {
         }
         let isr_after = isr.iter().copied().filter(|id| self.remains(*id)).collect();
         let mut shortfall = ReplicaShortfall::new(isr.to_vec(), isr_after, replicas.len(), min_isr);
+        if self.accepts(partition, &shortfall, &replicas) {
+            return None;
+        }
         if shortfall.effect == StopEffect::Offline {
             let elr = partition.elr();
             match elr.iter().filter(|id| self.remains(**id) && can_fetch(**id)).count() {
@@ -226,10 +248,11 @@ impl StoppedBrokers<'_> {
             !self.may_be_stopped(*id) && (self.is_reliable(*id) || !partition.is_in_sync(*id))
         });
         let is_affected = isr_after.len() < min_isr && isr.iter().any(|id| self.is_requested(*id));
-        is_affected.then(|| ReplicaShortfall {
+        let shortfall = ReplicaShortfall {
             is_after_reassignment: true,
             ..ReplicaShortfall::new(isr, isr_after, target.len(), min_isr)
-        })
+        };
+        (is_affected && !self.accepts(partition, &shortfall, &target)).then_some(shortfall)
     }
 }
 

@@ -48,14 +48,9 @@ fn three_broker_cluster() -> TestCluster {
     cluster.with_config(ConfigResource::cluster(), MIN_INSYNC_REPLICAS, "2").clear_records()
 }
 
+/// A request with `--strict=false`.
 fn maintenance_request(nodes: &[i32], action: MaintenanceAction) -> MaintenanceRequest {
-    MaintenanceRequest {
-        nodes: nodes.to_vec(),
-        action,
-        is_dry_run: false,
-        is_command: true,
-        is_strict: false,
-    }
+    MaintenanceRequest { is_strict: false, ..MaintenanceRequest::new(nodes.to_vec(), action) }
 }
 
 /// Returns the check that has refused the request, if one has.
@@ -112,7 +107,7 @@ fn run_plan(
 fn stop_report(cluster: &TestCluster, nodes: &[i32]) -> StopReport {
     let (ctx, request) =
         (cluster.decision_context(0), maintenance_request(nodes, MaintenanceAction::CanStop));
-    request.check_nodes(&ctx).unwrap();
+    request.validate(&ctx).unwrap();
     request.stop_report(&ctx, &doubts_for_stop(&ctx, RequestMark::NONE), ctx.now).unwrap()
 }
 
@@ -386,7 +381,7 @@ fn stop_check_only_warns_about_partitions_with_too_few_replicas() {
         "1 partition would be offline: only one replica",
         "1 partition would be below min.insync.replicas: no more replicas than the minimum",
     ];
-    assert_eq!((report.can_stop, report.unavoidable_count), (true, 2));
+    assert_eq!((report.can_stop, report.is_permanent, report.unavoidable_count), (true, false, 2));
     assert_eq!(report.warnings, warnings);
     let cluster = cluster.with_partition_state("two", 0, &[1], 1, &[]);
     assert_eq!(stop_report(&cluster, &[1]).reasons, ["1 partition would be offline"]);
@@ -505,12 +500,12 @@ fn doubt(cluster: &TestCluster, id: i32, request: RequestMark) -> Option<BrokerD
 fn strict_report(cluster: &TestCluster, nodes: &[i32]) -> StopReport {
     let ctx = cluster.decision_context(0);
     let doubts = doubts_for_stop(&ctx, RequestMark::NONE);
-    MaintenanceRequest { is_strict: true, ..maintenance_request(nodes, MaintenanceAction::CanStop) }
+    MaintenanceRequest::new(nodes.to_vec(), MaintenanceAction::CanStop)
         .stop_report(&ctx, &doubts, ctx.now)
         .unwrap()
 }
 
-fn reassign(cluster: &mut TestCluster, topic: &'static str, target: Option<&[i32]>) {
+pub(super) fn reassign(cluster: &mut TestCluster, topic: &'static str, target: Option<&[i32]>) {
     let partition = ReassignablePartition::default().with_replicas(target.map(broker_ids));
     let topic = ReassignableTopic::default()
         .with_name(TopicName(topic.into()))
@@ -717,21 +712,6 @@ fn stop_check_uses_the_minimum_of_the_partitions_brokers() {
     let report = stop_report(&cluster, &[1, 2]);
     let [partition] = &report.partitions[..] else { panic!("{report:?}") };
     assert_eq!((report.can_stop, partition.partition, partition.min_isr), (false, 1, 2));
-}
-
-#[test]
-fn strict_check_refuses_every_warning() {
-    let cluster = three_broker_cluster().with_topic("two", &[&[1, 2]]);
-    assert!(stop_report(&cluster, &[1]).can_stop && strict_report(&cluster, &[3]).can_stop);
-    let report = strict_report(&cluster, &[1]);
-    let reason = "1 partition would be below min.insync.replicas: no more replicas than the minimum (strict)";
-    assert_eq!(report.reasons, [reason]);
-    assert_eq!((report.can_stop, report.blocking_count, report.unavoidable_count), (false, 1, 0));
-    assert!(!strict_report(&cluster, &[NODE.0]).can_stop, "the only voter");
-    let request = maintenance_request(&[1], MaintenanceAction::DemoteIfCanStop(Uuid::nil()));
-    let request = MaintenanceRequest { is_strict: true, ..request };
-    let decision = request.change_demotions(&cluster.decision_context(0), RequestMark::NONE);
-    assert!(decision.unwrap().records.is_empty());
 }
 
 #[test]

@@ -20,17 +20,11 @@ fn cluster(is_third_down: bool) -> TestCluster {
     cluster
 }
 
-/// The first reason against the stop of broker 2, without `--strict` and with it.
+/// The first reason against the stop of broker 2, with `--strict=false` and without it.
 fn refusals(cluster: &mut TestCluster) -> [Option<String>; 2] {
     (1..=3).for_each(|id| cluster.receive_heartbeat(id));
     let action = MaintenanceAction::DemoteIfCanStop(Uuid::from_u128(1));
-    let request = MaintenanceRequest {
-        nodes: vec![2],
-        action,
-        is_dry_run: false,
-        is_command: true,
-        is_strict: false,
-    };
+    let request = MaintenanceRequest::new(vec![2], action);
     [false, true].map(|is_strict| {
         let ctx = cluster.decision_context(0);
         let request = MaintenanceRequest { is_strict, ..request.clone() };

@@ -19,8 +19,7 @@ const AFFECTED = [
   { label: "Minimum", isNumber: true, isWide: true, cell: (it) => it.min_isr },
   {
     label: "Would be",
-    cell: (it) =>
-      html`<${State} is=${it.is_blocking ? "bad" : "attention"}>${it.effect === "offline" ? "offline" : "below the minimum"}<//>`,
+    cell: (it) => html`<${State} is="bad">${it.effect === "offline" ? "offline" : "below the minimum"}<//>`,
   },
 ];
 
@@ -47,18 +46,6 @@ export function Maintenance({ broker, brokers }) {
     }`;
 }
 
-/**
- * The totals of the affected partitions. The reasons and the warnings each count only a part of them.
- * @param {{ blocking_count: number, unavoidable_count: number, partitions: any[] }} report
- */
-function summary({ blocking_count: blocking, unavoidable_count: unavoidable, partitions }) {
-  const count = blocking + unavoidable;
-  const total = `A stop would affect ${many(count, "partition")}`;
-  if (blocking === 0 || unavoidable === 0 || partitions.length < count) return `${total}.`;
-  const offline = partitions.filter((it) => it.effect === "offline").length;
-  return `${total}: ${number(offline)} offline, and ${number(count - offline)} below min.insync.replicas.`;
-}
-
 /** @param {{ title: string, sentences: string[] }} props */
 const Findings = ({ title, sentences }) =>
   sentences.length > 0 && html`<p><b>${title}:</b>${sentences.map((text) => ` ${text}.`)}</p>`;
@@ -66,13 +53,13 @@ const Findings = ({ title, sentences }) =>
 /** @param {{ report: any }} props */
 function StopResult({ report }) {
   const rows = report.partitions.slice(0, AFFECTED_MAX);
-  const count = report.blocking_count + report.unavoidable_count;
+  const count = report.blocking_count;
   const [is, text] = report.can_stop ? ["good", "Can be stopped"] : ["bad", "Cannot be stopped now"];
   return html`
-    <p><${State} is=${is}>${text}<//>${report.can_stop && count === 0 && html` <span class="note">No partition would be offline or below min.insync.replicas.</span>`}</p>
-    ${count > 0 && html`<p>${summary(report)}</p>`}
+    <p><${State} is=${is}>${text}<//>${report.can_stop && html` <span class="note">No partition would be offline or below min.insync.replicas.</span>`}</p>
+    ${count > 0 && html`<p>A stop would affect ${many(count, "partition")}.</p>`}
     <${Findings} title="What prevents the stop" sentences=${report.reasons} />
-    <${Findings} title=${report.can_stop ? "Warnings" : "Further effects, which do not prevent it"} sentences=${report.warnings} />
+    <${Findings} title="Warnings" sentences=${report.warnings} />
     ${
       rows.length > 0 &&
       html`<${Table} label="Partitions that a stop would affect" columns=${AFFECTED} rows=${rows}

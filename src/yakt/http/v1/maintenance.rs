@@ -26,12 +26,17 @@ use yakt_core::rules::maintenance::stop_check::StopReport;
 
 const STRICT: Parameter = Parameter {
     name: "strict",
-    description: "true: a stop that has a warning is refused.",
+    description: "false: an outage that any single stop causes, as with one replica or one controller, is only a warning. The default is true.",
     kind: ParameterKind::Flag,
 };
+const ACCEPT_OUTAGE: Parameter = Parameter {
+    name: "accept_outage",
+    description: "Topics, separated by commas, that may go offline or below min.insync.replicas. A stop that can lose their records is still refused.",
+    kind: ParameterKind::Text,
+};
 
-/// The parameter of a check.
-pub(crate) const CAN_STOP: &[Parameter] = &[STRICT];
+/// The parameters of a check.
+pub(crate) const CAN_STOP: &[Parameter] = &[STRICT, ACCEPT_OUTAGE];
 
 /// The parameters of a demotion.
 pub(crate) const IF_CAN_STOP: &[Parameter] = &[
@@ -41,21 +46,31 @@ pub(crate) const IF_CAN_STOP: &[Parameter] = &[
         kind: ParameterKind::Flag,
     },
     STRICT,
+    ACCEPT_OUTAGE,
 ];
 
 /// The query of a check.
 #[derive(Deserialize)]
 pub(crate) struct CanStopQuery {
-    #[serde(default)]
-    strict: bool,
+    strict: Option<bool>,
+    accept_outage: Option<String>,
+}
+
+impl CanStopQuery {
+    fn request(
+        self,
+        ids: &str,
+        action: MaintenanceAction,
+    ) -> Result<MaintenanceRequest, HttpError> {
+        let topics = list(self.accept_outage.as_deref().unwrap_or_default()).map(str::to_owned);
+        Ok(maintenance_request(ids, action)?.with_check(self.strict, topics.collect()))
+    }
 }
 
 /// The parameters of a change.
 #[derive(Deserialize)]
 struct DemoteQuery {
     if_can_stop: Option<bool>,
-    #[serde(default)]
-    strict: bool,
 }
 
 type Client = Extension<Arc<HttpCaller>>;
@@ -68,10 +83,7 @@ pub(crate) async fn get_stop_report(
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<CanStopQuery>>,
 ) -> Result<JsonReply<StopReport>, HttpError> {
-    let request = maintenance_request(parse_ids(&ids)?, MaintenanceAction::CanStop);
-    context
-        .send_operation(CanStop(MaintenanceRequest { is_strict: query.strict, ..request }), &client)
-        .await
+    context.send_operation(CanStop(query.request(&ids, MaintenanceAction::CanStop)?), &client).await
 }
 
 /// `GET /v1/brokers/{id}/demote`.
@@ -80,7 +92,7 @@ pub(crate) async fn get_demotion(
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
 ) -> DemotionReply {
-    let request = maintenance_request(parse_ids(&ids)?, MaintenanceAction::Show);
+    let request = maintenance_request(&ids, MaintenanceAction::Show)?;
     context.send_operation(Demote(request), &client).await
 }
 
@@ -98,8 +110,10 @@ pub(crate) async fn change_demotion(
     let to_bad_request = |rejection| HttpError::bad_request(format!("{rejection}."));
     let Query(query) = Query::<DemoteQuery>::try_from_uri(&uri).map_err(to_bad_request)?;
     let is_dry_run = Query::<DryRun>::try_from_uri(&uri).map_err(to_bad_request)?.is_requested()?;
-    if query.strict && query.if_can_stop != Some(true) {
-        return Err(HttpError::bad_request("strict requires if_can_stop=true."));
+    let Query(check) = Query::<CanStopQuery>::try_from_uri(&uri).map_err(to_bad_request)?;
+    let asks_for_check = check.strict == Some(true) || check.accept_outage.is_some();
+    if asks_for_check && query.if_can_stop != Some(true) {
+        return Err(HttpError::bad_request("strict and accept_outage require if_can_stop=true."));
     }
     let action = match (method, query.if_can_stop) {
         (Method::DELETE, Some(_)) => {
@@ -109,15 +123,15 @@ pub(crate) async fn change_demotion(
         (_, Some(true)) => MaintenanceAction::DemoteIfCanStop(random_source().uuid()),
         _ => MaintenanceAction::Demote,
     };
-    let request =
-        MaintenanceRequest { is_dry_run, ..maintenance_request(parse_ids(&ids)?, action) };
-    context
-        .send_operation(Demote(MaintenanceRequest { is_strict: query.strict, ..request }), &client)
-        .await
+    let request = MaintenanceRequest { is_dry_run, ..check.request(&ids, action)? };
+    context.send_operation(Demote(request), &client).await
 }
 
-fn maintenance_request(nodes: Vec<i32>, action: MaintenanceAction) -> MaintenanceRequest {
-    MaintenanceRequest { nodes, action, is_dry_run: false, is_command: false, is_strict: false }
+fn maintenance_request(
+    ids: &str,
+    action: MaintenanceAction,
+) -> Result<MaintenanceRequest, HttpError> {
+    Ok(MaintenanceRequest { is_command: false, ..MaintenanceRequest::new(parse_ids(ids)?, action) })
 }
 
 fn parse_ids(text: &str) -> Result<Vec<i32>, HttpError> {
