@@ -11,13 +11,7 @@ use crate::rules::stored_state::StoredState;
 use crate::rules::test_cluster::TestCluster;
 
 fn request(broker: i32, action: MaintenanceAction) -> MaintenanceRequest {
-    MaintenanceRequest {
-        nodes: vec![broker],
-        action,
-        is_dry_run: false,
-        is_command: true,
-        is_strict: false,
-    }
+    MaintenanceRequest { is_strict: false, ..MaintenanceRequest::new(vec![broker], action) }
 }
 
 impl Operation {
