@@ -51,7 +51,7 @@ fn no_command_confirms_itself_and_each_stop_of_a_working_broker_is_checked() {
             assert_eq!(text.contains("That can lose"), advice.can_lose.is_some(), "{text}");
         }
         if stops_broker.is_match(&advice.text) && !exempt.contains(action) {
-            assert_eq!(advice.command.as_deref(), Some("yakt can-stop 1 --strict"), "{advice:?}");
+            assert_eq!(advice.command.as_deref(), Some("yakt can-stop 1"), "{advice:?}");
         }
     }
 }

@@ -238,11 +238,7 @@ fn broker_flaps_after_three_failures_until_it_is_stopped_or_stable() {
     let requests = [true, true, true, false, false, false, false, true, false, false, false];
     let counts = requests.map(|is_requested| fence_and_return(&mut watched, is_requested));
     assert_eq!(counts, [0, 0, 0, 0, 0, 1, 1, 0, 0, 0, 1]);
-    assert!(
-        watched
-            .hint("flapping_brokers")
-            .contains("Stop broker 1 if `yakt can-stop 1 --strict` agrees")
-    );
+    assert!(watched.hint("flapping_brokers").contains("Stop broker 1 if `yakt can-stop 1` agrees"));
     watched.set_fenced(1, 1, false);
     assert!(watched.hint("fenced_brokers").starts_with("Check whether broker 1 runs."));
     watched.cluster.advance_clocks(RECENT_MS);
@@ -372,7 +368,7 @@ fn running_brokers_on_several_hosts_must_not_advertise_only_the_same_addresses()
     watched.evidence.hosts = [5, 6, 7].map(|id| (BrokerId(id), id.to_string())).into();
     watched.assert_problems(expect![[r#"
         shared_broker_addresses 5,6
-          Clients and followers can reach only one of them there. Brokers 5, 6 advertise a:0, b:0. Compare advertised.listeners of brokers 5, 6 with their hosts. Correct each wrong file, and restart its broker if `yakt can-stop ID --strict` agrees. If it refuses, see docs/maintain.md.
+          Clients and followers can reach only one of them there. Brokers 5, 6 advertise a:0, b:0. Compare advertised.listeners of brokers 5, 6 with their hosts. Correct each wrong file, and restart its broker if `yakt can-stop ID` agrees. If it refuses, see docs/maintain.md.
     "#]]);
     watched.evidence.heartbeat_times.remove(&BrokerId(5));
     assert_eq!(watched.problems(), []);

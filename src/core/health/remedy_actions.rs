@@ -60,8 +60,7 @@ impl RemedyAction {
     }
 }
 
-/// Without `--strict`, the check agrees to the outage of partitions that have no spare replica.
-const STOP_CHECK: &str = "yakt can-stop {id} --strict";
+const STOP_CHECK: &str = "yakt can-stop {id}";
 
 remedy_actions! {
     AskAgain, "ask_again", Harmless, "Ask again in 5 s, and stop no other node meanwhile.";
