@@ -69,12 +69,12 @@ with StockCluster("files", controllers=1, brokers=3) as cluster:
     show_doctor(cluster)
     log = cluster.controllers[3001].output()
     say(f"the log names the ACLs: {'needs DescribeConfigs on the cluster' in log}, {'needs Describe on the group yakt' in log}")
-    show_stop(cluster)
-    remedy = re.search(r"kafka-configs\.sh (.*VALUE)", show_stop(cluster, "--strict"))[1]
+    show_stop(cluster, "--strict=false")
+    remedy = re.search(r"kafka-configs\.sh (.*VALUE)", show_stop(cluster))[1]
 
     say("## The printed remedy")
     cluster.tools("kafka-configs " + remedy.replace("BROKER", at).replace("VALUE", "2"))
-    show_stop(cluster, "--strict")
+    show_stop(cluster)
     cluster.tools(f"kafka-configs --bootstrap-server {at} --alter --entity-type brokers --entity-default --delete-config min.insync.replicas")
 
     say("## The ACLs of the manual")
@@ -90,7 +90,7 @@ with StockCluster("files", controllers=1, brokers=3) as cluster:
     ask_controller(cluster)
     until("a broker creates the topic", lambda: "__consumer_offsets" in topics(cluster))
     show_values(cluster)
-    show_stop(cluster, "--strict")
+    show_stop(cluster)
     cluster.brokers[3].terminate()
-    show_stop(cluster, "--strict")
+    show_stop(cluster)
     say(f"{clients.produce(at, 'orders', range(10))} of 10 writes succeed")

@@ -143,7 +143,7 @@ def time_travel(look: Look) -> None:
     look.sees(r"Topic gone was deleted at .* Its records can be saved for 40 seconds")
     look.page.get_by_role("link", name="Its records can be saved").click()
     look.sees(r"Stop a broker now to save the records\. Brokers still have them, and delete them in 40 seconds")
-    look.sees(r"101\s+1 of 1 partition\s+It can be stopped\. 2 partitions would be below min")
+    look.sees(r"101\s+1 of 1 partition\s+It cannot be stopped safely\. 2 partitions would be below min")
     look.page.evaluate(f"() => {{ Date.now = () => {deleted['entries'][0]['time'] + 60_000}; }}")
     look.sees(r"Running brokers deleted its records at")
     look.page.evaluate("() => { Date.now = window.realNow; }")
@@ -341,7 +341,7 @@ def a_demotion_is_no_cause_and_no_skew(look: Look) -> None:
         look.sees(r"103\s+up, demoted\s+south\s+\d+\s+–.*A demotion moves leaders")
         expect(look.main()).not_to_contain_text("A rebalance")
         look.go("brokers/101")
-        look.sees(r"What prevents the stop: \d+ partitions would be offline.*Further effects, which do not prevent it: ")
+        look.sees(r"What prevents the stop: \d+ partitions would be offline.*Waiting does not help")
     finally:
         look.cluster.set_status(102, "ALIVE")
         look.cluster.request("/v1/brokers/103/demote", method="DELETE")

@@ -104,7 +104,7 @@ class SoakRun:
         """The script of "Restart the controllers in turn" in docs/conventions.md."""
         self.await_transactions()
         for node in controllers:
-            self.cluster.yakt("can-stop", node.id, "--strict")
+            self.cluster.yakt("can-stop", node.id)
             self.faults.restart(node)
         self.counts["rolling restarts of controllers"] += 1
 
@@ -112,7 +112,7 @@ class SoakRun:
         """The script of "Restart the brokers in turn" in docs/conventions.md."""
         self.await_transactions()
         for broker in self.cluster.stock_brokers:
-            self.cluster.yakt("demote", broker.id, "--if-can-stop", "--strict")
+            self.cluster.yakt("demote", broker.id, "--if-can-stop")
             self.faults.restart(broker)
             self.cluster.yakt("demote", broker.id, "--cancel")
         self.counts["rolling restarts of brokers"] += 1

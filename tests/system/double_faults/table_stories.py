@@ -154,7 +154,7 @@ def lost_broker(replicas: Replicas) -> Results:
     replicas.start(2)
 
     if ON_YAKT:
-        statuses = [yakt(replicas, "can-stop", "2", *options) for options in ([], ["--strict"])]
+        statuses = [yakt(replicas, "can-stop", "2", *options) for options in ([], ["--strict=false"])]
         assert set(statuses) <= {0, 2}, f"can-stop has no answer: {statuses}"
         yield "needed-replica", {"stops are allowed": (statuses.count(0), len(statuses))}
         yakt(replicas, "elect", "--yes")

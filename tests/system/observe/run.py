@@ -176,7 +176,8 @@ class ObservedCluster(StockCluster):
         self.expect_output('"name":"orders"', "dump")
         self.check_log_dump()
         assert self.yakt("diff", self.at_controllers) == ""
-        self.expect_output("This is advice", "can-stop", "1", "--wait", "60s")
+        accepted = ["--strict=false"] if size == 1 else []
+        self.expect_output("This is advice", "can-stop", "1", "--wait", "60s", *accepted)
         rules = self.write("rules", {"large.partitions": "5.."})
         self.expect_output("Violations by existing topics: 1\n", "policy", "--file", rules)
         self.expect_output("Nothing was changed", "rebalance")
