@@ -9,13 +9,13 @@ use kafka_protocol::messages::{
     DefaultPrincipalData, EnvelopeRequest, EnvelopeResponse, RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
-use testkit::client::Client;
+use testkit::client::{Client, REQUEST_TIMEOUT};
 use yakt_core::base::ids::ApiKey;
 
 use super::tree::Node;
 
-/// Time limit for a response.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time limit for a response. It ends before that of the client, which would fail the run.
+const RESPONSE_TIMEOUT: Duration = REQUEST_TIMEOUT.saturating_sub(Duration::from_secs(5));
 
 /// A request to one subject.
 pub(crate) struct EncodedRequest {
