@@ -7,6 +7,7 @@ use anyhow::{Result, bail};
 use kafka_protocol::messages::BrokerId;
 use testkit::cluster::{Environment, Subject};
 use yakt_core::base::ids::ApiKey;
+use yakt_core::image::PartitionView;
 use yakt_core::records::Record;
 
 use super::draw::{self, Draw, Generator};
@@ -66,6 +67,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// What changes a broker, and with it the partitions that it leads or is in sync with.
 const BROKER_CHANGE_APIS: [ApiKey; 3] =
     [ApiKey::BrokerHeartbeat, ApiKey::BrokerRegistration, ApiKey::UnregisterBroker];
+
+/// What else can take a replica out of an ISR.
+const PARTITION_CHANGE_APIS: [ApiKey; 3] =
+    [ApiKey::AlterPartition, ApiKey::AlterPartitionReassignments, ApiKey::AssignReplicasToDirs];
 
 /// What places replicas.
 const PLACEMENT_APIS: [ApiKey; 2] = [ApiKey::CreateTopics, ApiKey::CreatePartitions];
@@ -330,7 +335,12 @@ impl<'a> ClusterPair<'a> {
         let Reply::Response(response) = reply else {
             return None;
         };
-        let mut brokers = self.kafka_side.as_ref()?.image.brokers();
+        let image = &self.kafka_side.as_ref()?.image;
+        let mut brokers = image.brokers();
+        let has_more_replicas_than_first = |partition: PartitionView<'_>| {
+            let first = partition.topic().partition(0);
+            first.is_some_and(|first| first.replica_count() < partition.replica_count())
+        };
         if BROKER_CHANGE_APIS.contains(&api) && is_unknown_server_error(response) {
             Some("a failed change of a broker")
         } else if PLACEMENT_APIS.contains(&api)
@@ -338,6 +348,10 @@ impl<'a> ClusterPair<'a> {
             && response.to_string().contains(NONE_ACTIVE)
         {
             Some("a broker that is stopping registers again")
+        } else if (BROKER_CHANGE_APIS.contains(&api) || PARTITION_CHANGE_APIS.contains(&api))
+            && image.partitions().any(has_more_replicas_than_first)
+        {
+            Some(draw::epilogue::SMALL_FIRST_PARTITION)
         } else {
             None
         }

@@ -45,6 +45,9 @@ const RATE: &str = "producer_byte_rate";
 const LIST: &str = "cleanup.policy";
 const RATIO: &str = "min.cleanable.dirty.ratio";
 
+/// The name in `known.txt` of a topic whose partition 0 has fewer replicas than another. Random requests cause that too.
+pub(crate) const SMALL_FIRST_PARTITION: &str = "partition 0 has fewer replicas than another";
+
 /// The scenarios: the setup requests, then the request under test.
 pub(crate) const SCENARIOS: &[&[Draw]] = &[
     &[
@@ -59,7 +62,7 @@ pub(crate) const SCENARIOS: &[&[Draw]] = &[
         // A change of the ISR ends the move, and the leader is another.
         |_| create_topic_request("handed-over", &[&[1]], &[]),
         |_| reassignment_request("handed-over", &[2], 1),
-        |generator| alter_partition_request(generator, "handed-over", &[1, 2], 0),
+        |generator| alter_partition_request(generator, "handed-over", 0, &[1, 2], 0),
         // As many ACLs as one request may create, one more, and then all at once.
         |_| limits::large_create_acls(RECORDS_MAX),
         |_| limits::large_create_acls(TOO_MANY),
@@ -88,6 +91,21 @@ pub(crate) const SCENARIOS: &[&[Draw]] = &[
         |_| create_topic_request("moved", &[&[1, 2]], &[]),
         |_| reassignment_request("moved", &[3, 4], 1),
         |_| Ok(reassignment_request("moved", &[3, 5], 1)?.with_scenario("a second reassignment")),
+    ],
+    &[
+        |_| create_topic_request("growing", &[&[1, 2]], &[]),
+        |_| reassignment_request("growing", &[1, 3], 1),
+        add_partition_during_move,
+    ],
+    &[
+        |_| create_topic_request("listed", &[&[1, 2], &[3, 4]], &[]),
+        |_| reassignment_request("listed", &[1], 1),
+        // With this minimum during the reassignment, Kafka would keep the removed replica as an eligible one.
+        |_| alter_topic_config("min.insync.replicas", 0, Some("2")),
+        |generator| {
+            Ok(alter_partition_request(generator, "listed", 1, &[3], 0)?
+                .with_scenario(SMALL_FIRST_PARTITION))
+        },
     ],
     &[|_| {
         Ok(quotas::set_quotas_request("eve", RATE, &[1_000.0, 2_000.0])?
@@ -129,7 +147,7 @@ pub(crate) const SCENARIOS: &[&[Draw]] = &[
         |_| create_topic_request("recovering", &[&[1]], &[]),
         |generator| {
             let encoded_request =
-                alter_partition_request(generator, "recovering", &[1], UNKNOWN_ENUM_VALUE)?;
+                alter_partition_request(generator, "recovering", 0, &[1], UNKNOWN_ENUM_VALUE)?;
             Ok(encoded_request.with_scenario("an unknown recovery state"))
         },
     ],
@@ -247,31 +265,44 @@ fn create_too_many_partitions(_: &mut Generator<'_>) -> Result<EncodedRequest> {
     Ok(EncodedRequest::new(&request, 3)?.with_scenario("more partitions than a batch holds"))
 }
 
-/// AlterPartition of the only partition of a topic, as broker 1 sends it, which leads.
+/// AlterPartition of a partition, as its leader sends it.
 fn alter_partition_request(
     generator: &Generator<'_>,
     name: &str,
+    index: i32,
     isr: &[i32],
     recovery_state: i8,
 ) -> Result<EncodedRequest> {
     let topic = generator.image.topic_by_name(name).context("no such topic")?;
-    let current_partition = topic.partition(0).context("a topic without partition")?;
+    let current_partition = topic.partition(index).context("no such partition")?;
     let broker_epoch = |id| generator.image.broker(id).map_or(-1, |broker| broker.epoch);
     let isr = broker_ids(isr)
         .into_iter()
         .map(|id| BrokerState::default().with_broker_id(id).with_broker_epoch(broker_epoch(id)));
     let partition = PartitionData::default()
+        .with_partition_index(index)
         .with_leader_epoch(current_partition.leader_epoch())
         .with_partition_epoch(current_partition.partition_epoch())
         .with_new_isr_with_epochs(isr.collect())
         .with_leader_recovery_state(recovery_state);
     let topic = TopicData::default().with_topic_id(topic.id()).with_partitions(vec![partition]);
-    let leader = BrokerId(1);
+    let leader = current_partition.leader().context("a partition without leader")?;
     let request = AlterPartitionRequest::default()
         .with_broker_id(leader)
         .with_broker_epoch(broker_epoch(leader))
         .with_topics(vec![topic]);
     EncodedRequest::new(&request, 3)
+}
+
+fn add_partition_during_move(_: &mut Generator<'_>) -> Result<EncodedRequest> {
+    let assignment = CreatePartitionsAssignment::default().with_broker_ids(broker_ids(&[2, 4]));
+    let topic = CreatePartitionsTopic::default()
+        .with_name(to_topic_name(str_bytes("growing")))
+        .with_count(2)
+        .with_assignments(Some(vec![assignment]));
+    let request =
+        CreatePartitionsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
+    Ok(EncodedRequest::new(&request, 3)?.with_scenario("a partition is added during a move"))
 }
 
 /// As many replicas as there were brokers.

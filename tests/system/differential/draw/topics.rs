@@ -146,9 +146,11 @@ fn create_partitions_topic(generator: &mut Generator<'_>) -> CreatePartitionsTop
     let view = generator.image.topic_by_name(&name);
     let current_count = view.map_or(0, |view| view.partition_count() as i32);
     let replicas = view.and_then(|view| Some(view.partition(0)?.replicas().len())).unwrap_or(1);
-    // Where partitions differ Kafka compares with whichever comes first in a hash map.
-    let uniform =
-        view.is_none_or(|view| view.partitions().all(|view| view.replicas().len() == replicas));
+    // Where partitions differ Kafka compares with whichever comes first in a hash map. It also counts the replicas that a
+    // move removes: see the epilogue.
+    let uniform = view.is_none_or(|view| {
+        view.partitions().all(|it| it.replicas().len() == replicas && it.removing().is_empty())
+    });
     let added_partitions = if uniform { generator.pick_one(&[1, 1, 1, 2, 2, 0, -1]) } else { 0 };
     let count = if generator.percent_chance(5) {
         generator.pick_one(&[0, -1, i32::MIN, current_count + 10_001])
