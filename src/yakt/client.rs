@@ -4,6 +4,7 @@ pub(crate) mod broker_client;
 pub(crate) mod broker_requests;
 pub(crate) mod coordinator_requests;
 pub(crate) mod log_dirs;
+pub(crate) mod login_backoff;
 pub(crate) mod awaited_responses;
 pub(crate) mod single_controller_connection;
 pub(crate) mod broker_files;

@@ -15,6 +15,12 @@ pub mod cli {
     pub use crate::cli::main;
 }
 
+pub mod client {
+    pub mod broker_client {
+        pub use crate::client::broker_client::BrokerConnector;
+    }
+}
+
 pub mod controller {
     pub use crate::controller::{
         BoxedFuture, ChangeSource, Proposal, ProposalOutcome, QuorumEvent, RaftClient,

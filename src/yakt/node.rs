@@ -53,6 +53,7 @@ use crate::feed::delayed_fetch::FetchServer;
 use crate::feed::{PublishedState, copied_log_end};
 use crate::format::{self, OpenedDirectory};
 // `yakt doctor` asks the brokers as a node does.
+use crate::client::broker_client::BrokerConnector;
 use crate::client::broker_files::BrokerFileCache;
 use crate::http::{self, HttpServer};
 use crate::quorum::{Quorum, QuorumEvents};
@@ -207,7 +208,8 @@ impl RunningNode {
         let metrics = Metrics::with_channel(Arc::clone(security.channel()));
         let metrics = Arc::new(metrics.with_quorum(quorum.metrics()));
         format::lost_log_recovery::note_log_created(&settings, clock.now())?;
-        let broker_files = BrokerFileCache::new(&settings);
+        let connector = BrokerConnector::new(&settings, &security);
+        let broker_files = BrokerFileCache::with_connector(connector.clone());
         let context = start_controller(
             &quorum,
             events,
@@ -218,6 +220,7 @@ impl RunningNode {
             metrics,
             &observations,
             broker_files.clone(),
+            connector.clone(),
         );
         let reload_certificates = Arc::new(Notify::new());
         start_background_tasks(&quorum, &context, &security, &reload_certificates);
@@ -229,7 +232,11 @@ impl RunningNode {
             kafka,
             wire_context(&quorum, &context),
             security,
-            Some(Arc::new(creation_settings::BrokerAccess::new(&settings, broker_files))),
+            Some(Arc::new(creation_settings::BrokerAccess::new(
+                &settings,
+                broker_files,
+                connector,
+            ))),
         )?;
         let mut http_server = http::start(http_ports, context.clone(), https).await?;
         http_server.publish_token(&settings.metadata_log_dir);
@@ -322,6 +329,7 @@ fn start_controller(
     metrics: Arc<Metrics>,
     observations: &Arc<NodeObservations>,
     file_cache: BrokerFileCache,
+    broker_connector: Option<BrokerConnector>,
 ) -> http::HttpContext {
     let fetch_server = FetchServer::new(
         state_receiver.clone(),
@@ -346,6 +354,7 @@ fn start_controller(
         .with_observers(Arc::clone(fetch_server.observers()));
     if let Some((queries, logs)) = replica_log_queries::ReplicaLogQueries::new(
         settings,
+        broker_connector.clone(),
         state_receiver.clone(),
         &clock,
         observations,
@@ -378,7 +387,11 @@ fn start_controller(
     };
     let moves = MoveService::new(
         Arc::clone(&clock),
-        broker_sizes::LogDirsClient::new_size_source(settings, health.observations(), &clock),
+        broker_sizes::LogDirsClient::new_size_source(
+            broker_connector.clone(),
+            health.observations(),
+            &clock,
+        ),
     );
     let leader = LeaderRouter {
         moves: Arc::clone(&moves),
@@ -400,6 +413,7 @@ fn start_controller(
         clock,
         metrics,
         health,
+        broker_connector,
     }
 }
 
@@ -447,6 +461,7 @@ fn start_background_tasks(
     let settings_check = ineffective_settings::watch_settings(
         state_receiver.clone(),
         Arc::clone(settings),
+        context.broker_connector.clone(),
         Arc::clone(context.health.observations()),
     );
     quorum.fault().spawn_vital("the check of the settings", settings_check);

@@ -12,6 +12,7 @@ mod dial;
 pub(crate) mod operator_token;
 pub(crate) mod own_listener;
 mod own_certificate;
+mod own_logins;
 pub(crate) mod http_exchange;
 pub(crate) mod identity_provider;
 mod login_token;

@@ -205,7 +205,7 @@ fn log_and_doctor_name_the_missing_acl() {
     let groups_body = encoded(&DescribeGroupsResponse::default().with_groups(vec![group]), 5);
     site.start_broker(1, vec![coordinator_body(denied), describe_configs_body(&[]), groups_body]);
     assert_eq!(site.ask_for_coordinator(), ResponseError::CoordinatorNotAvailable.code());
-    let cause = "cannot ask a broker to create __consumer_offsets (broker 1: the user of yakt.moves.client.config, or \
+    let cause = "cannot ask a broker to create __consumer_offsets (broker 1: the user of the controller's login, or \
         User:ANONYMOUS without a login, needs Describe on the group yakt)";
     site.node.wait_for_log(cause);
     assert!(site.doctor_finding(cause).starts_with("WARN"));

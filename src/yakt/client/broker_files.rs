@@ -67,9 +67,14 @@ pub(crate) struct BrokerFileCache {
 }
 
 impl BrokerFileCache {
+    /// For a command; see [`BrokerConnector::from_settings`].
     pub(crate) fn new(settings: &Arc<Settings>) -> Self {
+        Self::with_connector(BrokerConnector::from_settings(settings))
+    }
+
+    pub(crate) fn with_connector(connector: Option<BrokerConnector>) -> Self {
         Self {
-            connector: BrokerConnector::from_settings(settings),
+            connector,
             connection_permits: Arc::new(Semaphore::new(
                 OpenFileBudget::of_process().broker_requests,
             )),
@@ -178,14 +183,14 @@ impl BrokerFileCache {
         let unfenced_ms = SystemClock::new().now().saturating_sub(current_broker.stamp.time);
         let unfenced_time = Duration::from_millis(unfenced_ms.max(0).unsigned_abs());
         let port_deadline = Instant::now() + PORT_OPENING_TIME.saturating_sub(unfenced_time);
-        let listeners = current_broker.end_points.clone();
+        let registration = BrokerRegistration::clone(current_broker);
         let connections = Arc::clone(&self.connection_permits);
         let request = async move {
             let _permit = connections.acquire().await?;
             let exchange = async {
                 let security = connector.security_with_public_error().await?;
                 let mut client = loop {
-                    match connector.connect(&listeners, &security).await {
+                    match connector.connect(&registration, &security).await {
                         Err(error) if is_port_closed(&error) && Instant::now() < port_deadline => {
                             sleep(PORT_RETRY_DELAY).await;
                         }

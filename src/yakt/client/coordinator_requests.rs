@@ -20,7 +20,7 @@ use yakt_core::api::internal_topics::InternalTopic;
 use yakt_core::api::message_schemas::{
     COORDINATOR_RESPONSE, GROUPS_RESPONSE, TRANSACTIONS_RESPONSE,
 };
-use yakt_core::records::BrokerEndpoint;
+use yakt_core::image::BrokerRegistration;
 
 /// The group and the transactional id that a controller asks for. Neither is created.
 pub(crate) const KEY: &str = "yakt";
@@ -29,10 +29,10 @@ const SHARE_KEY: &str = "yakt:AAAAAAAAAAAAAAAAAAAAAA:0";
 /// The time for the connection to a broker, the login and its response: up to ten round trips.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Sends FindCoordinator to the broker with these listeners. The broker creates the topic after its response.
+/// Sends FindCoordinator to this broker, which creates the topic after its response.
 pub(crate) async fn request_internal_topic(
     connector: &BrokerConnector,
-    listeners: &[BrokerEndpoint],
+    broker: &BrokerRegistration,
     topic: InternalTopic,
 ) -> Result<()> {
     let (version, key) =
@@ -41,7 +41,7 @@ pub(crate) async fn request_internal_topic(
         .with_key_type(topic as i8)
         .with_coordinator_keys(vec![key.into()]);
     let exchange = async {
-        let mut client = connect(connector, listeners).await?;
+        let mut client = connect(connector, broker).await?;
         let response = send_checked(&mut client, &COORDINATOR_RESPONSE, version, &request).await?;
         let code = response.coordinators.first().context("its response is empty")?.error_code;
         check_permission(code)?;
@@ -57,11 +57,11 @@ pub(crate) async fn request_internal_topic(
 /// create nothing.
 pub(crate) async fn check_request_is_allowed(
     connector: &BrokerConnector,
-    listeners: &[BrokerEndpoint],
+    broker: &BrokerRegistration,
     topic: InternalTopic,
 ) -> Result<()> {
     let exchange = async {
-        let client = &mut connect(connector, listeners).await?;
+        let client = &mut connect(connector, broker).await?;
         let code = if topic == InternalTopic::Groups {
             let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(KEY.into())]);
             let response = send_checked(client, &GROUPS_RESPONSE, 5, &request).await?;
@@ -77,8 +77,8 @@ pub(crate) async fn check_request_is_allowed(
     timeout(RESPONSE_TIMEOUT, exchange).await.context("it did not respond in time")?
 }
 
-async fn connect(connector: &BrokerConnector, listeners: &[BrokerEndpoint]) -> Result<KafkaClient> {
-    connector.connect(listeners, &connector.security_with_public_error().await?).await
+async fn connect(connector: &BrokerConnector, broker: &BrokerRegistration) -> Result<KafkaClient> {
+    connector.connect(broker, &connector.security_with_public_error().await?).await
 }
 
 fn check_permission(error_code: i16) -> Result<()> {
@@ -93,6 +93,6 @@ fn check_permission(error_code: i16) -> Result<()> {
         _ => return Ok(()),
     };
     bail!(
-        "the user of yakt.moves.client.config, or User:ANONYMOUS without a login, needs {permission}"
+        "the user of the controller's login, or User:ANONYMOUS without a login, needs {permission}"
     )
 }

@@ -47,17 +47,17 @@ pub(crate) async fn query_log_dirs<S: Default + Send + 'static>(
     let brokers: Vec<_> = brokers.collect();
     let query = |broker: &BrokerRegistration| {
         let id = broker.id;
-        let listeners = broker.end_points.clone();
+        let broker = broker.clone();
         let connector = connector.clone();
         let security = security.clone();
         async move {
             let request = async {
                 let security = security.map_err(anyhow::Error::msg)?;
-                let mut client = connector.connect(&listeners, &security).await?;
+                let mut client = connector.connect(&broker, &security).await?;
                 // Sizes are also taken from a broker that does not tell who it is.
                 match check_identity(&mut client, id).await {
                     Err(error) if error.is::<WrongBroker>() => return Err(error),
-                    Err(_) => client = connector.connect(&listeners, &security).await?,
+                    Err(_) => client = connector.connect(&broker, &security).await?,
                     Ok(_) => {}
                 }
                 describe_log_dirs(client).await

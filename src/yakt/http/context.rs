@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use super::auth::authorization::HttpCaller;
 use super::response::{HttpError, JsonReply, WriteError};
+use crate::client::broker_client::BrokerConnector;
 use crate::controller::BoxedFuture;
 use crate::controller::cluster_health_monitor::HealthMonitor;
 use crate::controller::leader_router::{KafkaRequest, LeaderRouter};
@@ -61,6 +62,8 @@ pub struct HttpContext {
     pub metrics: Arc<Metrics>,
     /// Judges the health of the cluster.
     pub health: Arc<HealthMonitor>,
+    /// Connects to the brokers; `None` if `yakt.moves.sizes` is false.
+    pub broker_connector: Option<BrokerConnector>,
 }
 
 /// The quorum as its leader knows it.

@@ -201,7 +201,9 @@ pub(crate) struct SizeCache {
 
 impl SizeCache {
     pub(super) fn new(context: &HttpContext) -> Self {
-        let connector = BrokerConnector::from_settings(&context.settings)
+        let connector = context
+            .broker_connector
+            .clone()
             .map(|it| it.with_observations(context.health.observations(), &context.clock));
         Self { connector, current: Arc::default() }
     }

@@ -2,7 +2,8 @@
 //!
 //! The response is compared with the voters (`broker_listener_check.rs`). The request also tries the login that this node needs
 //! after an outage. A password can change while all nodes run, so a node with a login repeats the request. Followers ask as well,
-//! because each has its own file, and can be the leader in the outage.
+//! because each has its own file, and can be the leader in the outage. Nobody has configured the node's own login for the
+//! brokers, so its refusal is only a note, and the connector decides when it is really tried again.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,6 +22,7 @@ use super::broker_listener_check::{FileFindings, QuorumKeys, check_running_broke
 use super::ineffective_settings::{Observations, report};
 use crate::client::broker_client::BrokerConnector;
 use crate::client::broker_requests::send_checked;
+use crate::client::login_backoff::RefusedOwnLogin;
 use crate::http::HttpContext;
 use crate::security::{ConnectionSecurity, HandshakeRejection};
 use yakt_core::api::message_schemas::CONFIGS_RESPONSE;
@@ -42,6 +44,8 @@ const LOGIN_INTERVAL: Duration = Duration::from_secs(15);
 const LOGIN_INTERVAL_PER_BROKER: Duration = Duration::from_millis(500);
 /// The time between two requests without a login, until the broker has told its keys. It logs each denial.
 const ANONYMOUS_INTERVAL: Duration = Duration::from_secs(60);
+/// The time between two requests that the ACLs deny to the node's own login. The broker logs each denial.
+const OWN_LOGIN_DENIED_INTERVAL: Duration = Duration::from_mins(5);
 /// The time after a first failure. It doubles with each further one.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(2);
 /// A login is reported after this many refusals. The first can be that of a password which the file no longer has.
@@ -66,6 +70,7 @@ enum CheckOutcome {
 /// The checks of one process of a broker.
 struct BrokerCheck {
     epoch: BrokerEpoch,
+    uses_own_login: bool,
     /// `None` before the first request.
     checked_at: Option<Instant>,
     refusal_count: u32,
@@ -93,21 +98,20 @@ pub(super) async fn check_brokers(context: HttpContext, quorum_security: Connect
     let findings = &observations.findings;
     let (mut checks, mut comparison) = (BrokerChecks::default(), FileComparison::default());
     let mut reported_notes = Observations::new();
-    let mut connector = BrokerConnector::from_settings(settings);
+    let Some(connector) = &context.broker_connector else { return std::future::pending().await };
     loop {
         sleep(ROUND_INTERVAL).await;
-        let Some(current_connector) = &connector else { continue };
         // `ineffective_settings.rs` reports a file that cannot be used.
-        let security = current_connector.security().await.ok();
+        let security = connector.security().await.ok();
         let (voters, due_brokers) = {
             let state = context.published.borrow();
             // Without a leader, the node may still be replaying old registrations.
             if state.quorum.leader.is_none() {
                 continue;
             }
-            checks.follow_registrations(&state.image);
-            if state.is_transferred() || security.is_none() {
-                checks.0.clear();
+            match security.as_ref().filter(|_| !state.is_transferred()) {
+                Some(security) => checks.follow_registrations(&state.image, connector, security),
+                None => checks.0.clear(),
             }
             let due_ids =
                 checks.due_brokers(security.as_ref().is_some_and(has_login), Instant::now());
@@ -116,17 +120,17 @@ pub(super) async fn check_brokers(context: HttpContext, quorum_security: Connect
             (Arc::clone(&state.quorum.voters), brokers)
         };
         if let Some(security) = &security
-            && checks.run_round(current_connector, security, &due_brokers).await
+            && checks.run_round(connector, security, &due_brokers).await
         {
-            // A new connector reads the file and requests a token again.
-            connector = BrokerConnector::from_settings(settings);
+            connector.discard_client_config();
         }
         checks.report_refusals(findings);
         comparison.update(&checks, voters, &quorum_security).await;
         lock(&observations.brokers_of_other_quorums)
             .clone_from(&comparison.findings.brokers_of_other_quorums);
-        let denial = checks.describe_denials().filter(|_| settings.compares_logs);
-        let notes = comparison.findings.notes.iter().cloned().chain(denial);
+        let obstacles = [checks.describe_own_login_refusals(), checks.describe_denials()];
+        let obstacles = obstacles.into_iter().flatten().filter(|_| settings.compares_logs);
+        let notes = comparison.findings.notes.iter().cloned().chain(obstacles);
         report(
             findings,
             &mut reported_notes,
@@ -141,13 +145,21 @@ fn has_login(security: &ConnectionSecurity) -> bool {
 }
 
 impl BrokerChecks {
-    fn follow_registrations(&mut self, image: &Image) {
+    fn follow_registrations(
+        &mut self,
+        image: &Image,
+        connector: &BrokerConnector,
+        security: &ConnectionSecurity,
+    ) {
         let is_running = |it: &BrokerRegistration| it.is_active() && !image.is_sessionless(it.id);
         self.0.retain(|id, check| {
             image.broker(*id).is_some_and(|it| is_running(it) && it.epoch == check.epoch)
         });
         for broker in image.brokers().filter(|it| is_running(it)) {
-            self.0.entry(broker.id).or_insert_with(|| BrokerCheck::new(broker.epoch));
+            self.0.entry(broker.id).or_insert_with(|| {
+                let routes = connector.routes(&broker.end_points, security).unwrap_or_default();
+                BrokerCheck::new(broker.epoch, routes.iter().any(|route| route.is_own_login))
+            });
         }
     }
 
@@ -159,7 +171,8 @@ impl BrokerChecks {
             })
         };
         let mut due: Vec<_> = self.0.iter().filter(|(_, check)| is_due(check)).collect();
-        due.sort_by_key(|(_, check)| (check.refusal_count == 0, check.checked_at));
+        // Refusals of the own login can last for ever, and would leave no turn for the other brokers.
+        due.sort_by_key(|(_, it)| (it.refusal_count == 0 || it.uses_own_login, it.checked_at));
         due.into_iter().take(BROKERS_PER_ROUND_MAX).map(|(id, _)| *id).collect()
     }
 
@@ -188,11 +201,19 @@ impl BrokerChecks {
     /// The finding has no reason, because that can quote the file of the login.
     fn report_refusals(&self, findings: &NodeFindings) {
         let kind = FindingKind::FailedLoginAtBrokers;
-        if let Some(brokers) = self.name_brokers(|check| check.refusal_count >= REFUSALS_MIN) {
+        if let Some(brokers) = self.name_brokers(|it| it.is_refused() && !it.uses_own_login) {
             findings.set(kind, "", format!("TLS or its login fails at {brokers}"));
         } else {
             findings.clear(kind, "");
         }
+    }
+
+    fn describe_own_login_refusals(&self) -> Option<String> {
+        let brokers = self.name_brokers(|it| it.is_refused() && it.uses_own_login)?;
+        Some(format!(
+            "logs cannot be compared after an outage, because TLS or its own login fails at {brokers}. Name a client \
+             configuration in yakt.moves.client.config"
+        ))
     }
 
     fn describe_denials(&self) -> Option<String> {
@@ -210,9 +231,10 @@ impl BrokerChecks {
 }
 
 impl BrokerCheck {
-    fn new(epoch: BrokerEpoch) -> Self {
+    fn new(epoch: BrokerEpoch, uses_own_login: bool) -> Self {
         Self {
             epoch,
+            uses_own_login,
             checked_at: None,
             refusal_count: 0,
             silence_count: 0,
@@ -221,8 +243,16 @@ impl BrokerCheck {
         }
     }
 
+    fn is_refused(&self) -> bool {
+        self.refusal_count >= REFUSALS_MIN
+    }
+
     /// The time from the last request to the next one; `None` if none is needed.
     fn interval(&self, has_login: bool, broker_count: usize) -> Option<Duration> {
+        if self.uses_own_login && self.is_denied {
+            return Some(OWN_LOGIN_DENIED_INTERVAL);
+        }
+        let has_login = has_login || self.uses_own_login;
         let interval = if has_login { LOGIN_INTERVAL } else { ANONYMOUS_INTERVAL };
         match self.refusal_count.saturating_add(self.silence_count) {
             0 if has_login => Some(interval.max(LOGIN_INTERVAL_PER_BROKER * broker_count as u32)),
@@ -285,6 +315,9 @@ async fn ask_broker(
             Some(ResponseError::ClusterAuthorizationFailed) => CheckOutcome::Denied,
             Some(_) => CheckOutcome::Answered(None),
         },
+        Ok(Err(ref error)) if let Some(RefusedOwnLogin { cause, .. }) = error.downcast_ref() => {
+            CheckOutcome::Refused(cause.clone())
+        }
         Ok(Err(error)) if error.is::<HandshakeRejection>() => {
             CheckOutcome::Refused(format!("{error:#}"))
         }
@@ -307,7 +340,7 @@ async fn describe_keys(
     let request = DescribeConfigsRequest::default()
         .with_resources(vec![resource])
         .with_include_synonyms(true);
-    let mut client = connector.connect(&broker.end_points, security).await?;
+    let mut client = connector.connect(broker, security).await?;
     let mut response =
         send_checked(&mut client, &CONFIGS_RESPONSE, DESCRIBE_CONFIGS_VERSION, &request).await?;
     response.results.pop().context("its response is empty")
@@ -324,7 +357,9 @@ mod tests {
     use super::*;
 
     fn checks_of(broker_count: i32) -> BrokerChecks {
-        BrokerChecks((1..=broker_count).map(|id| (BrokerId(id), BrokerCheck::new(1))).collect())
+        BrokerChecks(
+            (1..=broker_count).map(|id| (BrokerId(id), BrokerCheck::new(1, false))).collect(),
+        )
     }
 
     fn answer() -> CheckOutcome {
@@ -361,6 +396,14 @@ mod tests {
         let late = |second| if second < 5 { CheckOutcome::Silent } else { answer() };
         assert_eq!(run_rounds(checks_of(1), false, late), (3, vec![]));
         assert_eq!(run_rounds(checks_of(1), false, |_| CheckOutcome::Denied), (10, vec![]));
+    }
+
+    #[test]
+    fn own_login_causes_no_problem_and_few_denials() {
+        let checks = || BrokerChecks([(BrokerId(1), BrokerCheck::new(1, true))].into());
+        assert!(run_rounds(checks(), false, |_| refusal()).1.is_empty());
+        assert_eq!(run_rounds(checks(), false, |_| CheckOutcome::Denied), (2, vec![]));
+        assert_eq!(run_rounds(checks(), false, |_| answer()), (40, vec![]));
     }
 
     #[test]

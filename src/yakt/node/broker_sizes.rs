@@ -11,7 +11,6 @@ use yakt_core::base::time_and_random::Clock;
 use yakt_core::image::Image;
 use yakt_core::moves::sizes::ReplicaSizes;
 use yakt_core::observations::NodeObservations;
-use yakt_core::settings::Settings;
 
 /// Asks brokers over their client listeners.
 pub(super) struct LogDirsClient(BrokerConnector);
@@ -25,12 +24,11 @@ impl SizeSource for LogDirsClient {
 impl LogDirsClient {
     /// `None` if `yakt.moves.sizes` is false.
     pub(super) fn new_size_source(
-        settings: &Arc<Settings>,
+        connector: Option<BrokerConnector>,
         observations: &Arc<NodeObservations>,
         clock: &Arc<dyn Clock>,
     ) -> Option<Box<dyn SizeSource>> {
-        let connector = BrokerConnector::from_settings(settings)?;
-        Some(Box::new(Self(connector.with_observations(observations, clock))))
+        Some(Box::new(Self(connector?.with_observations(observations, clock))))
     }
 }
 

@@ -12,7 +12,6 @@ use yakt_core::api::auto_topic_creation::CreationSettings;
 use yakt_core::api::internal_topics::InternalTopic;
 use yakt_core::base::text::escaping::escape_line;
 use yakt_core::image::{BrokerRegistration, Image};
-use yakt_core::records::BrokerEndpoint;
 use yakt_core::rules::configs::broker_values::unfenced_kafka_brokers;
 use yakt_core::settings::Settings;
 
@@ -28,11 +27,15 @@ pub(super) struct BrokerAccess {
 }
 
 impl BrokerAccess {
-    pub(super) fn new(settings: &Arc<Settings>, files: BrokerFileCache) -> Self {
+    pub(super) fn new(
+        settings: &Arc<Settings>,
+        files: BrokerFileCache,
+        connector: Option<BrokerConnector>,
+    ) -> Self {
         Self {
             settings: Arc::clone(settings),
             files,
-            connector: BrokerConnector::from_settings(settings),
+            connector,
             request_count: AtomicUsize::new(0),
         }
     }
@@ -62,7 +65,7 @@ impl RunningBrokers for BrokerAccess {
         let connector = self.connector.clone();
         Box::pin(async move {
             let connector = connector.ok_or(NO_CONNECTIONS)?;
-            let request = |listeners| request_internal_topic(&connector, listeners, topic);
+            let request = |broker| request_internal_topic(&connector, broker, topic);
             ask_any_broker(&brokers, request).await
         })
     }
@@ -71,11 +74,11 @@ impl RunningBrokers for BrokerAccess {
 /// Asks these brokers in turn until one request succeeds. The error is that of the broker with the lowest id.
 pub(crate) async fn ask_any_broker<'a, F: Future<Output = anyhow::Result<()>>>(
     brokers: &'a [BrokerRegistration],
-    request: impl Fn(&'a [BrokerEndpoint]) -> F,
+    request: impl Fn(&'a BrokerRegistration) -> F,
 ) -> Result<(), String> {
     let mut failures = Vec::new();
     for broker in brokers.iter().take(TRIED_BROKERS_MAX) {
-        match request(&broker.end_points).await {
+        match request(broker).await {
             Ok(()) => return Ok(()),
             Err(error) => failures.push((broker.id.0, format!("{error:#}"))),
         }

@@ -42,6 +42,7 @@ pub(super) type Observations = BTreeSet<(FindingKind, Explanation)>;
 pub(super) async fn watch_settings(
     published: watch::Receiver<Arc<PublishedState>>,
     settings: Arc<Settings>,
+    connector: Option<BrokerConnector>,
     observations: Arc<NodeObservations>,
 ) {
     let findings = &observations.findings;
@@ -62,7 +63,7 @@ pub(super) async fn watch_settings(
         }
     };
     let watch_login = async {
-        let Some(connector) = BrokerConnector::from_settings(&settings) else { return };
+        let Some(connector) = connector else { return };
         let mut reported = Observations::new();
         loop {
             let listeners = &observations.broker_listeners;
@@ -164,7 +165,7 @@ async fn check_login_at_brokers(
     let state = Arc::clone(&published.borrow());
     let image = &state.image;
     let mut brokers = image.brokers().filter(|broker| !image.is_sessionless(broker.id));
-    let error = brokers.find_map(|it| connector.find_listener(&it.end_points, &security).err());
+    let error = brokers.find_map(|it| connector.routes(&it.end_points, &security).err());
     let cause = match error {
         Some(error) => format!("a broker cannot be asked: {error}"),
         None if state.quorum.active => unreachable_brokers(connector, &security, image, listeners)?,
@@ -182,9 +183,10 @@ fn unreachable_brokers(
     listeners: &BrokerListeners,
 ) -> Option<String> {
     let mut unreachable = image.brokers().filter(|it| it.is_active()).filter_map(|broker| {
-        let listener = connector.find_listener(&broker.end_points, security).ok()?;
-        let is_unreachable = listeners.is_unreachable(broker.id, broker.epoch, listener.port);
-        is_unreachable.then_some((broker.id, listener))
+        let routes = connector.routes(&broker.end_points, security).ok()?;
+        let mut ports = routes.iter().map(|route| route.listener.port);
+        let is_unreachable = ports.all(|it| listeners.is_unreachable(broker.id, broker.epoch, it));
+        is_unreachable.then_some((broker.id, routes.first()?.listener))
     });
     let (BrokerId(id), listener) = unreachable.next()?;
     let others = match unreachable.count() {

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use super::broker_files::collect_broker_files;
 use super::broker_sizes::LogDirsClient;
+use crate::client::broker_client::BrokerConnector;
 use crate::client::broker_files::BrokerFileCache;
 use crate::controller::BoxedFuture;
 use crate::controller::cluster_health_monitor::HealthMonitor;
@@ -32,8 +33,12 @@ pub(crate) fn start_read_only_router(
     clock: Arc<dyn Clock>,
     observations: &Arc<NodeObservations>,
 ) -> (LeaderRouter, ControllerHandle) {
-    let size_source = LogDirsClient::new_size_source(&settings, observations, &clock);
-    tokio::spawn(collect_broker_files(published.clone(), BrokerFileCache::new(&settings)));
+    let connector = BrokerConnector::from_settings(&settings);
+    let size_source = LogDirsClient::new_size_source(connector.clone(), observations, &clock);
+    tokio::spawn(collect_broker_files(
+        published.clone(),
+        BrokerFileCache::with_connector(connector),
+    ));
     start_read_only_controller(published, settings, clock, size_source)
 }
 
@@ -69,6 +74,7 @@ pub(crate) async fn start_observer_http(
     tokio::spawn(Arc::clone(&health).run(leader.clone()));
     let snapshots = Arc::new(NoSnapshots);
     let context = HttpContext {
+        broker_connector: BrokerConnector::from_settings(&settings),
         published,
         feed,
         leader,

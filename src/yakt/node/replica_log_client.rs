@@ -16,6 +16,7 @@ use crate::client::broker_requests::{
     send_checked,
 };
 use crate::client::kafka_client::KafkaClient;
+use crate::client::login_backoff::RefusedOwnLogin;
 use yakt_core::api::message_schemas::{FETCH_RESPONSE, LIST_OFFSETS_RESPONSE};
 use yakt_core::base::ids::Epoch;
 use yakt_core::image::{BrokerRegistration, Image};
@@ -67,10 +68,16 @@ async fn connect(
 ) -> Result<KafkaClient, QueryFailure> {
     let failed = |error: anyhow::Error| QueryFailure::failed(format!("{error:#}"));
     let security = connector.security_with_public_error().await.map_err(failed)?;
-    if let Err(error) = connector.find_listener(&broker.end_points, &security) {
+    if let Err(error) = connector.routes(&broker.end_points, &security) {
         return Err(QueryFailure::refused(format!("{error:#}")));
     }
-    let mut client = connector.connect(&broker.end_points, &security).await.map_err(failed)?;
+    // Elections do not wait for a login that nobody has configured, once it is known to fail.
+    let mut client = connector.connect(broker, &security).await.map_err(|error| {
+        match error.downcast_ref::<RefusedOwnLogin>() {
+            Some(refusal) if refusal.is_final => QueryFailure::refused(refusal.to_string()),
+            _ => failed(error),
+        }
+    })?;
     if check_identity(&mut client, broker.id).await.map_err(failed)? {
         Ok(client)
     } else {

@@ -67,13 +67,13 @@ struct OpenQueries<'a> {
 impl ReplicaLogQueries {
     /// The task and its results. `None` if the settings allow no queries.
     pub(super) fn new(
-        settings: &Arc<Settings>,
+        settings: &Settings,
+        connector: Option<BrokerConnector>,
         published: watch::Receiver<Arc<PublishedState>>,
         clock: &Arc<dyn Clock>,
         observations: &Arc<NodeObservations>,
     ) -> Option<(Self, watch::Receiver<Arc<ReplicaLogs>>)> {
-        let connector =
-            BrokerConnector::from_settings(settings).filter(|_| settings.compares_logs)?;
+        let connector = connector.filter(|_| settings.compares_logs)?.without_backoff();
         let (logs, receiver) = watch::channel(Arc::default());
         let (clock, observations) = (Arc::clone(clock), Arc::clone(observations));
         Some((Self { connector, published, clock, observations, logs }, receiver))

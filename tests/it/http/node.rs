@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use tokio::sync::{mpsc, watch};
+use yakt::internals::client::broker_client::BrokerConnector;
 use yakt::internals::controller::cluster_health_monitor::HealthMonitor;
 use yakt::internals::controller::event_loop::ControllerLoop;
 use yakt::internals::controller::leader_router::{
@@ -193,6 +194,7 @@ fn http_context(
         Arc::default(),
     ));
     HttpContext {
+        broker_connector: BrokerConnector::from_settings(&settings),
         published: state_receiver,
         feed: fetch_server,
         leader,

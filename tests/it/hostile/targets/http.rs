@@ -12,6 +12,7 @@ use serde_json::Value;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{mpsc, watch};
 use tower::ServiceExt;
+use yakt::internals::client::broker_client::BrokerConnector;
 use yakt::internals::controller::cluster_health_monitor::HealthMonitor;
 use yakt::internals::controller::event_loop::ControllerLoop;
 use yakt::internals::controller::leader_router::{
@@ -108,6 +109,7 @@ fn http_context() -> HttpContext {
         Arc::default(),
     ));
     HttpContext {
+        broker_connector: BrokerConnector::from_settings(&settings),
         published: state_receiver,
         feed: fetch_server,
         leader,

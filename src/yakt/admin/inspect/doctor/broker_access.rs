@@ -136,7 +136,10 @@ async fn probe_brokers(findings: &mut Findings, probe: &BrokerProbe<'_>, time_li
 /// Brokers count the queries as a consumer's. They derive the user of a certificate or a token by their own rules, so only the
 /// default quotas are checked for those.
 fn check_quota(findings: &mut Findings, probe: &BrokerProbe<'_>) {
-    let (image, security) = (probe.image, probe.security.at(""));
+    let image = probe.image;
+    let routes =
+        image.brokers().find_map(|it| probe.connector.routes(&it.end_points, probe.security).ok());
+    let security = routes.as_ref().map_or(probe.security, |routes| routes[0].security).at("");
     let (user, condition) = match security.sasl.as_ref().and_then(|it| it.outbound.as_ref()) {
         Some(OutboundLogin::Password(_, login)) => (&*login.username, ""),
         None if security.tls.is_none() => ("ANONYMOUS", ""),
@@ -147,8 +150,8 @@ fn check_quota(findings: &mut Findings, probe: &BrokerProbe<'_>) {
     let quota = most_specific_quota(image, "consumer_byte_rate", user, COMMAND_CLIENT_ID);
     if let Some((_, rate)) = quota.filter(|(_, rate)| *rate < needed_rate as f64) {
         let text = format!(
-            "the quota consumer_byte_rate={rate} is too low to ask a broker for {}. Set at least {needed_rate} for the user of \
-             yakt.moves.client.config, or ANONYMOUS without a login, with the client id {COMMAND_CLIENT_ID}{condition}",
+            "the quota consumer_byte_rate={rate} is too low to ask a broker for {}. Set at least {needed_rate} for \
+             the user of the controller's login, or ANONYMOUS without a login, with the client id {COMMAND_CLIENT_ID}{condition}",
             count_text(replica_count, "log")
         );
         findings.add_warning(CATEGORY, text);
@@ -184,16 +187,19 @@ fn remedy(kind: FailureKind) -> &'static str {
         FailureKind::FailedLogin => {
             "Correct the login or the certificates in the file of yakt.moves.client.config"
         }
+        FailureKind::RefusedOwnLogin => {
+            "This node has tried its own login. Have the broker accept it, or name another one in yakt.moves.client.config"
+        }
         FailureKind::ExpiredCertificate => "Replace it, because clients refuse it too",
         FailureKind::WrongAddress => {
             "Correct its advertised.listeners, or name another listener in yakt.moves.listener.name"
         }
         FailureKind::NoClusterPermission => {
-            "Grant the user of yakt.moves.client.config, or User:ANONYMOUS without a login, DescribeConfigs on the cluster and \
-             Read on all topics"
+            "Grant the user of the controller's login, or User:ANONYMOUS without a login, DescribeConfigs on the cluster \
+             and Read on all topics"
         }
         FailureKind::NoTopicPermission => {
-            "Grant the user of yakt.moves.client.config, or User:ANONYMOUS without a login, Read and Describe on all topics"
+            "Grant the user of the controller's login, or User:ANONYMOUS without a login, Read and Describe on all topics"
         }
         FailureKind::UnusableResponse => {
             "Check the log of the broker, and its advertised.listeners"

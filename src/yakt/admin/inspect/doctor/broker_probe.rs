@@ -17,6 +17,7 @@ use crate::client::broker_requests::{
     check_identity, send_checked,
 };
 use crate::client::kafka_client::KafkaClient;
+use crate::client::login_backoff::RefusedOwnLogin;
 use crate::security::{ConnectionSecurity, RefusedCertificate};
 use yakt_core::api::message_schemas::{CLUSTER_RESPONSE, FETCH_RESPONSE, LIST_OFFSETS_RESPONSE};
 use yakt_core::base::ids::{BrokerId, TopicId};
@@ -33,6 +34,7 @@ pub(super) enum FailureKind {
     NoListener,
     Unreachable,
     FailedLogin,
+    RefusedOwnLogin,
     ExpiredCertificate,
     WrongAddress,
     NoClusterPermission,
@@ -93,9 +95,12 @@ impl BrokerProbe<'_> {
     }
 
     async fn connect(&self, broker: &BrokerRegistration) -> Result<KafkaClient, ProbeFailure> {
-        let listener = self.connector.find_listener(&broker.end_points, self.security);
-        listener.map_err(|error| FailureKind::NoListener.because(error))?;
-        self.connector.connect(&broker.end_points, self.security).await.map_err(|error| {
+        let routes = self.connector.routes(&broker.end_points, self.security);
+        routes.map_err(|error| FailureKind::NoListener.because(error))?;
+        self.connector.connect(broker, self.security).await.map_err(|error| {
+            if let Some(RefusedOwnLogin { cause, .. }) = error.downcast_ref() {
+                return FailureKind::RefusedOwnLogin.because(cause);
+            }
             if RefusedCertificate::is_expiry(&error) {
                 return FailureKind::ExpiredCertificate
                     .because("its certificate or its CA has expired");

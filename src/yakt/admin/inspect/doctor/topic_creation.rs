@@ -34,7 +34,7 @@ pub(super) async fn check_topic_creation(
         }
         let result = match &connector {
             Some(connector) => {
-                let check = |listeners| check_request_is_allowed(connector, listeners, topic);
+                let check = |broker| check_request_is_allowed(connector, broker, topic);
                 ask_any_broker(&brokers, check).await
             }
             None => Err(NO_CONNECTIONS.to_owned()),
