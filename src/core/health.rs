@@ -123,6 +123,14 @@ impl HealthAssessment {
         self.problems.iter().find(|problem| problem.name == kind.name())
     }
 
+    /// The number of objects with the problem of this name; `None` if there may be some, and none is known.
+    pub fn problem_count(&self, name: &str) -> Option<usize> {
+        let count = self.problems.iter().find(|problem| problem.name == name).map(|it| it.count);
+        let is_unknown = name == ProblemKind::UnderMinIsrPartitions.name()
+            && self.typed_notes.iter().any(|note| note.kind == NoteKind::UnknownMinIsr);
+        count.or((!is_unknown).then_some(0))
+    }
+
     /// Removes the names of topics that this caller may not describe. The counts remain.
     pub(crate) fn hide_topics(&mut self, caller: &ReadContext<'_>) {
         let authorizer = RequestAuthorizer::of(caller, ApiKey::Metadata);

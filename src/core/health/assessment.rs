@@ -140,6 +140,7 @@ fn collect_notes(
     }
     notes.extend(controllers.absent_joiner_note());
     notes.extend(controllers.missing_vote_note());
+    notes.extend(evidence.partitions.unknown_min_isr_note());
     notes.extend(brokers.notes());
     notes.extend(incomplete_topics(view.image));
     notes

@@ -22,6 +22,7 @@ pub enum NoteKind {
     LoopbackAddress,
     FullBrokerDisk,
     IncompleteTopic,
+    UnknownMinIsr,
     #[serde(other)]
     OfOtherRelease,
 }

@@ -8,6 +8,7 @@ use rustc_hash::FxBuildHasher;
 
 use crate::base::ids::{BrokerId, Millis, Uuid, base64, directory};
 use crate::base::text::escaping::escape_line;
+use crate::base::text::phrases::count_text;
 use crate::base::time_and_random::Ticks;
 use crate::image::partition_marks::contains_replaced_directory;
 use crate::image::{Image, PartitionView};
@@ -20,6 +21,7 @@ use crate::rules::{DecisionContext, ReadContext};
 use super::NAMED_MAX;
 use super::diagnosis::Diagnosis;
 use super::election_waits::ElectionWaits;
+use super::notes::{HealthNote, NoteKind};
 use super::problem_kinds::ProblemKind;
 use super::remedy_actions::RemedyAction::{CheckLogDirs, ReplaceBrokerDisk};
 use super::throttled_replicas::ThrottledReplicas;
@@ -41,6 +43,8 @@ pub struct PartitionProblems {
     pub(super) brokers_with_new_dirs: BTreeSet<BrokerId>,
     /// They have a leader, but fewer replicas in sync than `min.insync.replicas`.
     pub(super) under_min_isr: MissingReplicas,
+    /// The number of partitions for which that is unknown, by their leader.
+    unknown_min_isr: BTreeMap<BrokerId, usize>,
     /// Some replicas are out of sync.
     pub(super) under_replicated: MissingReplicas,
     pub failed_dirs: FailedLogDirs,
@@ -143,14 +147,32 @@ impl PartitionProblems {
             }
             // Brokers count the new replicas of a reassignment from the start of their copy.
             let lacks_replicas = partition.isr_count() < partition.replica_count();
-            if leader.is_some() && lacks_replicas && is_under_min_isr(partition, &min_isrs) {
+            if leader.is_none() || !lacks_replicas {
+                continue;
+            }
+            let min_isr = min_isrs.of_partition(partition);
+            if partition.isr_count() < min_isr.at_least {
                 problems.under_min_isr.add(partition, is_active, &failed_brokers, &mut throttles);
                 if !partition.is_under_replicated() {
                     problems.under_min_isr.add_new_replicas(partition, is_active);
                 }
+            } else if let Some(leader) = min_isr.unknown_leader {
+                *problems.unknown_min_isr.entry(leader).or_default() += 1;
             }
         }
         problems
+    }
+
+    /// It is no problem of its own, because that would make a cluster unhealthy during each reassignment.
+    pub(super) fn unknown_min_isr_note(&self) -> Option<HealthNote> {
+        let count = self.unknown_min_isr.values().sum();
+        let text = format!(
+            "{} may be below min.insync.replicas, and refuse writes with acks=all. {{Broker}} {{has|have}} not reported \
+             that setting; `yakt doctor` on the active controller shows the cause.",
+            count_text(count, "partition")
+        );
+        let note = NoteKind::UnknownMinIsr.about(&text, self.unknown_min_isr.keys().copied())?;
+        Some(HealthNote { count, ..note })
     }
 }
 
@@ -176,12 +198,6 @@ pub(super) fn failed_log_dirs(
     let problem =
         ProblemKind::FailedLogDirs.with_actions_at(&brokers, &[CheckLogDirs, ReplaceBrokerDisk])?;
     Some(problem.state(dirs.iter().take(NAMED_MAX).map(format_broker)))
-}
-
-/// `min.insync.replicas` counts up to the number of replicas (`Partition.effectiveMinIsr`, 4.3.1).
-fn is_under_min_isr(partition: PartitionView<'_>, min_isrs: &MinIsrLookup<'_>) -> bool {
-    let replicas = partition.replicas();
-    partition.isr_count() < min_isrs.for_health(partition.topic(), &replicas).min(replicas.len())
 }
 
 impl MissingReplicas {

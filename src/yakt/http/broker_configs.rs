@@ -17,7 +17,7 @@ use yakt_core::image::Image;
 use yakt_core::rules::ReadContext;
 use yakt_core::rules::configs::config_keys::{self, ConfigKey};
 use yakt_core::rules::configs::values::canonical;
-use yakt_core::rules::configs::{ConfigLayers, ConfigSource, MIN_INSYNC_REPLICAS, overrides};
+use yakt_core::rules::configs::{ConfigLayers, ConfigSource, overrides};
 
 impl BrokerFileCache {
     /// The files of the brokers that are unfenced in the requested state.
@@ -188,12 +188,5 @@ impl InheritedValue {
             Some(value) => (Some(value), None),
             None => (self.known_value(), self.assumption),
         }
-    }
-
-    /// The `min.insync.replicas` by which the conditions of this topic's partitions are judged. `self` is the inherited value
-    /// of that key.
-    pub(crate) fn min_isr(&self, image: &Image, topic: &str) -> i32 {
-        let own_value = image.config_value(&ConfigResource::topic(topic), MIN_INSYNC_REPLICAS);
-        own_value.or(self.value.as_deref()).and_then(|text| text.trim().parse().ok()).unwrap_or(1)
     }
 }

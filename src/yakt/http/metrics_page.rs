@@ -488,13 +488,12 @@ fn write_cluster_metrics(
     });
     let mut kinds: Vec<(&str, _)> = health::known_problems().collect();
     kinds.extend(later_problems.map(|problem| (&*problem.name, problem.severity)));
-    let problems = kinds.into_iter().map(|(name, severity)| {
-        let active_problem = health.problems.iter().find(|problem| problem.name == name);
+    let problems = kinds.into_iter().filter_map(|(name, severity)| {
         let severity = label_pair("severity", severity.name());
         let labels = format!("{},{severity}", label_pair("name", name));
-        (labels, active_problem.map_or(0, |problem| problem.count) as f64)
+        Some((labels, health.problem_count(name)? as f64))
     });
-    let help = "Objects with a problem, by the name of the problem, as /v1/health lists them";
+    let help = "Objects with a problem, by the name of the problem, as /v1/health lists them; absent while unknown";
     page.add_metric("yakt_problems", "gauge", help, problems);
     let broker_problems = health.problems.iter().filter(|problem| problem.object_type == "broker");
     let named_brokers = broker_problems.flat_map(|problem| {

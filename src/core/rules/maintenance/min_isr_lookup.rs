@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use crate::base::ids::{BrokerId, ConfigResource, TopicId};
-use crate::image::{Image, TopicView};
+use crate::image::{Image, PartitionView, TopicView};
 use crate::rules::ReadContext;
 use crate::rules::configs::MIN_INSYNC_REPLICAS;
 use crate::rules::configs::broker_values::{BrokerValues, UnknownFile, dynamic_value};
@@ -29,6 +29,14 @@ impl MinIsr {
     pub(crate) fn highest(self) -> usize {
         if self.unknown_broker.is_some() { usize::MAX } else { self.known }
     }
+}
+
+/// The in-sync replicas that writes to a partition need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PartitionMinIsr {
+    pub at_least: usize,
+    /// Its leader, if that has not reported its value. Then writes can need any number up to all replicas.
+    pub unknown_leader: Option<BrokerId>,
 }
 
 /// The minimum of each broker, and of the topic that was asked for last.
@@ -86,11 +94,27 @@ impl<'a> MinIsrLookup<'a> {
         min_isr
     }
 
-    /// The minimum below which the health reports a partition. While a broker's value is unknown, that of the controller's
-    /// file counts too, as in Kafka's controller. It can only add a problem.
-    pub(crate) fn for_health(&self, topic: TopicView<'_>, brokers: &[BrokerId]) -> usize {
-        let MinIsr { known, unknown_broker } = self.get(topic, brokers);
-        if unknown_broker.is_some() { known.max(self.local_value) } else { known }
+    /// Adds the values of brokers whose files are known elsewhere.
+    pub fn with_reported(mut self, value_in_file: impl Fn(BrokerId) -> Option<String>) -> Self {
+        for (id, default) in self.own_defaults.iter_mut().filter(|(_, it)| it.is_err()) {
+            *default = value_in_file(*id).as_deref().map(parse_min_isr).ok_or(UnknownFile);
+        }
+        self
+    }
+
+    /// The minimum by which the health and the lists judge a partition.
+    pub fn of_partition(&self, partition: PartitionView<'_>) -> PartitionMinIsr {
+        let (topic, replicas) = (partition.topic(), partition.replicas());
+        let MinIsr { known, unknown_broker } = self.get(topic, &replicas);
+        // While a value is unknown, that of the controller's file counts too, as in Kafka's controller. It can only add a problem.
+        let value = if unknown_broker.is_some() { known.max(self.local_value) } else { known };
+        let leader =
+            partition.leader().filter(|_| unknown_broker.is_some() && value < replicas.len());
+        PartitionMinIsr {
+            // A partition with fewer replicas needs all of them (`Partition.effectiveMinIsr`, 4.3.1).
+            at_least: value.min(replicas.len()),
+            unknown_leader: leader.filter(|id| self.get(topic, &[*id]).unknown_broker.is_some()),
+        }
     }
 
     /// Whether the default of any running broker is unknown.

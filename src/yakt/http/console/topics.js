@@ -71,7 +71,7 @@ export function Topics() {
   const separateSizes = useSizes(isBySize ? null : `${route}&sizes=true`);
   const sizes = isBySize ? read : separateSizes;
   const list = `/v1/topics?${asked}${sizes.data === null ? "" : "&sizes=true"}`;
-  const assumption = useRead(query.has("state") ? "/v1/partitions?topic=&limit=1" : null);
+  const hasUnknownMinimum = read.data?.topics.some((/** @type {any} */ it) => "unknown_min_isr" in it.states);
   const words = query.get("q") ?? "";
   // The total of a later page lacks the earlier rows.
   const page = (/** @type {any} */ { topics: { length: count }, next, total }) =>
@@ -82,7 +82,7 @@ export function Topics() {
       <${Field} name="q" label="Name" isSearch=${true} />
       <${Field} name="config" label="With override" hint="e.g. retention or 7 days" />
     </form>
-    <${ConditionChips} counted=${assumption.data} />
+    <${ConditionChips} hasUnknownMinimum=${hasUnknownMinimum} />
     <${Chips} name="internal" label="Internal topics" choices=${[["", "With internal topics"], ["false", "Without internal topics"]]} />
     <${Answer} read=${read}>${(/** @type {any} */ it) => html`
       <${Pages} page=${page(it)} what="topic" csv=${list} none=${html`<${None} isFiltered=${asked.size > 0} />`}>

@@ -32,6 +32,7 @@ use yakt_core::image::PartitionView;
 use yakt_core::rules::ReadContext;
 use yakt_core::rules::access::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use yakt_core::rules::configs::MIN_INSYNC_REPLICAS;
+use yakt_core::rules::configs::broker_values::BrokerValues;
 
 /// Maximum number of partitions in a response.
 const PARTITIONS_MAX: usize = 10_000;
@@ -39,7 +40,7 @@ const PARTITIONS_MAX: usize = 10_000;
 query_parameters! {
     #[derive(Deserialize)]
     pub(crate) struct PartitionListQuery {
-        /// Only partitions in this condition.
+        /// Only partitions in this condition, and those with unknown_min_isr that may be in it.
         state: Option<String> = OneOf(&partition_conditions::NAMES),
         /// Only partitions of this broker.
         broker: Option<String> = Range(0, i32::MAX.into()),
@@ -70,8 +71,8 @@ pub(crate) struct PartitionsJson {
     /// With the parameter `counts`: how many partitions are in which condition; those with none are left out.
     #[serde(skip_serializing_if = "Option::is_none")]
     counts: Option<BTreeMap<&'static str, usize>>,
-    /// Present if `min.insync.replicas` of the brokers is unknown or differs between them: the value that conditions assume
-    /// for topics that do not set it.
+    /// Present if `min.insync.replicas` of the brokers is unknown or differs between them: the value of the first broker, or
+    /// else that of this node's file.
     #[serde(skip_serializing_if = "Option::is_none")]
     assumed_min_insync_replicas: Option<i32>,
     /// Where the sizes come from; absent unless they are requested.
@@ -150,17 +151,16 @@ pub(crate) async fn list_partitions(
         let view = http_caller.read_context(&requested_state.latest_state, &settings);
         let image = requested_state.image();
         let authorizer = RequestAuthorizer::of(&view, ApiKey::Metadata);
-        let inherited_min_isr = InheritedConfigs::new(&ReadContext { image, ..view }, &files)
-            .value_by_name(MIN_INSYNC_REPLICAS);
-        let visible_min_isr = |topic: &str| {
-            let is_visible = authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic));
-            is_visible.then(|| inherited_min_isr.min_isr(image, topic))
-        };
+        let view = ReadContext { image, ..view };
+        let inherited_min_isr =
+            InheritedConfigs::new(&view, &files).value_by_name(MIN_INSYNC_REPLICAS);
+        let can_describe =
+            |topic: &str| authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic));
         let search = PartitionSearch {
             filter: &filter,
             image,
-            context: ConditionContext::new(image, elected.clone()),
-            min_isr_lookup: &visible_min_isr,
+            context: ConditionContext::new(&BrokerValues::of(&view), &files, elected.clone()),
+            can_describe: &can_describe,
             can_describe_all: authorizer.allows_everything(),
             budget,
         };

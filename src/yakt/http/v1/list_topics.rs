@@ -42,7 +42,7 @@ query_parameters! {
     pub(crate) struct TopicsQuery {
         /// Only topics whose name contains this text.
         q: Option<String> = Text,
-        /// Only topics with a partition in this condition.
+        /// Only topics with a partition in this condition, or one with unknown_min_isr that may be in it.
         state: Option<String> = OneOf(&partition_conditions::NAMES),
         /// Only topics that set this key themselves, like retention.ms; *: any key.
         config: Option<String> = Text,

@@ -1,16 +1,21 @@
 //! What can need attention in a partition, in the terms of `kafka-topics.sh --describe` (`TopicCommand`, 4.3.1).
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::client::broker_files::BrokerFiles;
 use crate::http::HttpContext;
 use crate::http::history::state_at::RequestedState;
 use yakt_core::base::ids::BrokerId;
 use yakt_core::health::PartitionIds;
 use yakt_core::image::{Image, PartitionView};
+use yakt_core::rules::configs::MIN_INSYNC_REPLICAS;
+use yakt_core::rules::configs::broker_values::BrokerValues;
+use yakt_core::rules::maintenance::min_isr_lookup::{MinIsrLookup, PartitionMinIsr};
 
 /// One of the conditions of a partition. They do not exclude each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,10 +39,12 @@ pub(crate) enum PartitionCondition {
     /// It has no more replicas than min.insync.replicas, whichever of them are in sync: the failure of any replica stops
     /// writes with acks=all. Replicas that a reassignment adds do not count.
     NoSpareReplica,
+    /// Its leader has not reported min.insync.replicas, so it may also be in the conditions that depend on that.
+    UnknownMinIsr,
 }
 
 /// All conditions with their names, the worst first.
-const TABLE: [(PartitionCondition, &str); 9] = [
+const TABLE: [(PartitionCondition, &str); 10] = [
     (PartitionCondition::Offline, "offline"),
     (PartitionCondition::UnderMinIsr, "under_min_isr"),
     (PartitionCondition::UnderReplicated, "under_replicated"),
@@ -47,6 +54,7 @@ const TABLE: [(PartitionCondition, &str); 9] = [
     (PartitionCondition::NotPreferred, "not_preferred"),
     (PartitionCondition::UncleanElection, "unclean_election"),
     (PartitionCondition::NoSpareReplica, "no_spare_replica"),
+    (PartitionCondition::UnknownMinIsr, "unknown_min_isr"),
 ];
 
 /// The names of all conditions.
@@ -69,24 +77,40 @@ impl PartitionCondition {
             .map(|(condition, _)| *condition)
     }
 
-    /// Whether this partition is in this condition. `min_isr`: min.insync.replicas of the topic.
+    /// Whether a search for this condition finds the partition: it is in the condition, or its unknown minimum leaves that open.
     #[inline]
-    pub(crate) fn matches_partition(
+    pub(crate) fn finds(
         self,
         partition: PartitionView<'_>,
-        min_isr: i32,
-        context: &ConditionContext,
+        context: &ConditionContext<'_>,
     ) -> bool {
-        // A partition with fewer replicas needs all of them (`Partition.effectiveMinIsr`, 4.3.1).
-        let min_isr =
-            || usize::try_from(min_isr).unwrap_or_default().min(partition.replica_count());
+        let min_isr = LazyCell::new(|| context.min_isrs.of_partition(partition));
+        let can_hold = || match self {
+            Self::UnderMinIsr => partition.isr_count() < partition.replica_count(),
+            Self::AtMinIsr => partition.isr_count() > min_isr.at_least,
+            Self::NoSpareReplica => true,
+            _ => false,
+        };
+        self.holds(partition, || *min_isr, context)
+            || can_hold() && min_isr.unknown_leader.is_some()
+    }
+
+    #[inline]
+    fn holds(
+        self,
+        partition: PartitionView<'_>,
+        min_isr: impl Fn() -> PartitionMinIsr,
+        context: &ConditionContext<'_>,
+    ) -> bool {
         match self {
             Self::Offline => partition.leader().is_none(),
-            Self::UnderMinIsr => partition.isr_count() < min_isr() && partition.leader().is_some(),
+            Self::UnderMinIsr => {
+                partition.isr_count() < min_isr().at_least && partition.leader().is_some()
+            }
             Self::UnderReplicated => partition.is_under_replicated(),
             Self::Reassigning => partition.is_reassigning(),
             Self::OneRack => context.racks.is_single_rack(partition),
-            Self::AtMinIsr => partition.isr_count() == min_isr(),
+            Self::AtMinIsr => partition.isr_count() == min_isr().at_least,
             Self::NotPreferred => partition.leader() != partition.preferred_leader(),
             Self::UncleanElection => {
                 let elected = &context.uncleanly_elected;
@@ -95,8 +119,9 @@ impl PartitionCondition {
                         && elected.contains(partition.topic_id(), partition.index())
             }
             Self::NoSpareReplica => {
-                partition.replica_count() <= min_isr() + partition.adding().len()
+                partition.replica_count() <= min_isr().at_least + partition.adding().len()
             }
+            Self::UnknownMinIsr => min_isr().unknown_leader.is_some(),
         }
     }
 
@@ -129,15 +154,10 @@ pub(crate) fn are_all_replicas_in_sync(image: &Image) -> bool {
 pub(crate) struct PartitionConditions(u16);
 
 impl PartitionConditions {
-    /// `min_isr`: min.insync.replicas of the topic.
-    pub(crate) fn new(
-        partition: PartitionView<'_>,
-        min_isr: i32,
-        context: &ConditionContext,
-    ) -> Self {
-        let has_condition = |condition: PartitionCondition| {
-            condition.matches_partition(partition, min_isr, context)
-        };
+    pub(crate) fn new(partition: PartitionView<'_>, context: &ConditionContext<'_>) -> Self {
+        let min_isr = context.min_isrs.of_partition(partition);
+        let has_condition =
+            |condition: PartitionCondition| condition.holds(partition, || min_isr, context);
         let bits = TABLE.iter().enumerate();
         Self(bits.fold(0, |mask, (bit, (condition, _))| {
             mask | u16::from(has_condition(*condition)) << bit
@@ -171,15 +191,27 @@ impl ConditionCounts {
     }
 }
 
-/// What conditions depend on besides a partition and its topic.
-pub(crate) struct ConditionContext {
+/// What conditions depend on besides a partition.
+pub(crate) struct ConditionContext<'a> {
+    min_isrs: MinIsrLookup<'a>,
     racks: BrokerRacks,
     uncleanly_elected: PartitionIds,
 }
 
-impl ConditionContext {
-    pub(crate) fn new(image: &Image, uncleanly_elected: PartitionIds) -> Self {
-        Self { racks: BrokerRacks::from_image(image), uncleanly_elected }
+impl<'a> ConditionContext<'a> {
+    /// `files` are those that the request has waited for. `values` may not have them yet.
+    pub(crate) fn new(
+        values: &BrokerValues<'a>,
+        files: &BrokerFiles,
+        uncleanly_elected: PartitionIds,
+    ) -> Self {
+        let value_in_file =
+            |id| files.get(&id)?.as_ref().ok()?.topic_defaults().remove(MIN_INSYNC_REPLICAS);
+        Self {
+            min_isrs: MinIsrLookup::new(values).with_reported(value_in_file),
+            racks: BrokerRacks::from_image(values.image),
+            uncleanly_elected,
+        }
     }
 }
 

@@ -35,15 +35,12 @@ pub(super) enum BrokerRole {
 pub(super) struct PartitionSearch<'a> {
     pub(super) filter: &'a PartitionFilter,
     pub(super) image: &'a Image,
-    pub(super) context: ConditionContext,
-    /// `min.insync.replicas` of a topic; `None` if the caller may not describe it.
-    pub(super) min_isr_lookup: &'a dyn Fn(&str) -> Option<i32>,
+    pub(super) context: ConditionContext<'a>,
+    /// Whether the caller may describe a topic.
+    pub(super) can_describe: &'a dyn Fn(&str) -> bool,
     pub(super) can_describe_all: bool,
     pub(super) budget: &'a ItemBudget,
 }
-
-/// A partition with `min.insync.replicas` of its topic.
-type Candidate<'a> = (PartitionView<'a>, i32);
 
 /// Partitions are listed by topic and index.
 pub(super) fn sort_key(partition: PartitionView<'_>) -> (&str, PartitionIndex) {
@@ -66,22 +63,22 @@ impl<'a> PartitionSearch<'a> {
             _ => self.page_from_scan(counted_total),
         };
         let page = page.into_iter().take_while(|_| self.budget.try_consume(ITEMS_PER_ELEMENT));
-        (page.map(|candidate| (candidate.0, self.conditions(candidate))).collect(), total)
+        (page.map(|candidate| (candidate, self.conditions(candidate))).collect(), total)
     }
 
     /// Counts the conditions of the partitions that match the topic and the broker.
     pub(super) fn count_conditions(&self) -> ConditionCounts {
         let mut counts = ConditionCounts::default();
-        let mut count = |candidate: Candidate<'a>| {
-            if self.is_on_broker(candidate.0) {
+        let mut count = |candidate: PartitionView<'a>| {
+            if self.is_on_broker(candidate) {
                 counts.add(self.conditions(candidate));
             }
         };
         if self.index_size(None).is_some() {
             self.indexed_candidates(None).for_each(count);
         } else {
-            for (topic, min_isr) in self.visible_topics("") {
-                self.topic_partitions(topic).for_each(|partition| count((partition, min_isr)));
+            for topic in self.visible_topics("") {
+                self.topic_partitions(topic).for_each(&mut count);
             }
         }
         counts
@@ -119,7 +116,7 @@ impl<'a> PartitionSearch<'a> {
     fn indexed_candidates(
         &self,
         condition: Option<PartitionCondition>,
-    ) -> impl Iterator<Item = Candidate<'a>> {
+    ) -> impl Iterator<Item = PartitionView<'a>> {
         let image = self.image;
         let broker =
             self.filter.broker.filter(|_| condition != Some(PartitionCondition::Reassigning));
@@ -128,38 +125,36 @@ impl<'a> PartitionSearch<'a> {
             None => Box::new(image.reassigning()),
         };
         // The partitions of a topic mostly follow each other.
-        let mut last_topic: Option<(&str, Option<i32>)> = None;
-        partitions.take_while(|_| self.budget.try_consume(1)).filter_map(move |partition| {
+        let mut last_topic: Option<(&str, bool)> = None;
+        partitions.take_while(|_| self.budget.try_consume(1)).filter(move |partition| {
             let name = partition.topic_name();
             let topic = last_topic.filter(|(last_name, _)| *last_name == name);
-            let topic = topic.unwrap_or_else(|| (name, (self.min_isr_lookup)(name)));
-            Some((partition, last_topic.insert(topic).1?))
+            let topic = topic.unwrap_or_else(|| (name, (self.can_describe)(name)));
+            last_topic.insert(topic).1
         })
     }
 
-    fn page_from_index(&self) -> (Vec<Candidate<'a>>, usize) {
+    fn page_from_index(&self) -> (Vec<PartitionView<'a>>, usize) {
         let candidates = self.indexed_candidates(self.filter.condition);
         let mut matching_partitions: Vec<_> =
             candidates.filter(|candidate| self.matches(*candidate)).collect();
         let total = matching_partitions.len();
-        matching_partitions.retain(|(partition, _)| !self.is_before_page(*partition));
+        matching_partitions.retain(|partition| !self.is_before_page(*partition));
         if self.budget.try_consume(total) {
-            matching_partitions.sort_by_cached_key(|(partition, _)| sort_key(*partition));
+            matching_partitions.sort_by_cached_key(|partition| sort_key(*partition));
         }
         matching_partitions.truncate(self.filter.limit + 1);
         (matching_partitions, total)
     }
 
     /// Reads the topics in order: those of the page if the total is known, else all of them.
-    fn page_from_scan(&self, counted_total: Option<usize>) -> (Vec<Candidate<'a>>, usize) {
+    fn page_from_scan(&self, counted_total: Option<usize>) -> (Vec<PartitionView<'a>>, usize) {
         let PartitionFilter {
             condition, broker, limit, start: (ref first_topic, first_index), ..
         } = *self.filter;
         let is_unfiltered = condition.is_none() && broker.is_none();
         let (mut page, mut total) = (Vec::new(), 0);
-        for (topic, min_isr) in
-            self.visible_topics(if counted_total.is_some() { first_topic } else { "" })
-        {
+        for topic in self.visible_topics(if counted_total.is_some() { first_topic } else { "" }) {
             if is_unfiltered {
                 // All its partitions match, so those outside of the page need not be read.
                 total += topic.partition_count();
@@ -172,13 +167,13 @@ impl<'a> PartitionSearch<'a> {
                     let partitions = partitions
                         .take(limit + 1 - page.len())
                         .take_while(|_| self.budget.try_consume(1));
-                    page.extend(partitions.map(|partition| (partition, min_isr)));
+                    page.extend(partitions);
                 }
             } else {
-                let candidates = self.topic_partitions(topic).map(|partition| (partition, min_isr));
+                let candidates = self.topic_partitions(topic);
                 for candidate in candidates.filter(|candidate| self.matches(*candidate)) {
                     total += 1;
-                    if page.len() <= limit && !self.is_before_page(candidate.0) {
+                    if page.len() <= limit && !self.is_before_page(candidate) {
                         page.push(candidate);
                     }
                     if counted_total.is_some() && page.len() > limit {
@@ -197,29 +192,27 @@ impl<'a> PartitionSearch<'a> {
         sort_key(partition) < (&self.filter.start.0, self.filter.start.1)
     }
 
-    /// The requested topics that the caller may describe, from this name on, with their `min.insync.replicas`.
-    fn visible_topics(&self, first_name: &str) -> impl Iterator<Item = (TopicView<'a>, i32)> {
+    /// The requested topics that the caller may describe, from this name on.
+    fn visible_topics(&self, first_name: &str) -> impl Iterator<Item = TopicView<'a>> {
         let (single, all_topics) = match &self.filter.topic {
             Some(name) => (self.image.topic_by_name(name), None),
             None => (None, Some(self.image.topics_from(first_name))),
         };
         let topics = single.into_iter().chain(all_topics.into_iter().flatten());
         let topics = topics.take_while(|_| self.budget.try_consume(1));
-        topics.filter_map(|topic| Some((topic, (self.min_isr_lookup)(topic.name())?)))
+        topics.filter(|topic| (self.can_describe)(topic.name()))
     }
 
     fn topic_partitions(&self, topic: TopicView<'a>) -> impl Iterator<Item = PartitionView<'a>> {
         topic.partitions().take_while(|_| self.budget.try_consume(1))
     }
 
-    fn conditions(&self, (partition, min_isr): Candidate<'_>) -> PartitionConditions {
-        PartitionConditions::new(partition, min_isr, &self.context)
+    fn conditions(&self, partition: PartitionView<'_>) -> PartitionConditions {
+        PartitionConditions::new(partition, &self.context)
     }
 
-    fn matches(&self, (partition, min_isr): Candidate<'_>) -> bool {
-        let holds = |condition: PartitionCondition| {
-            condition.matches_partition(partition, min_isr, &self.context)
-        };
+    fn matches(&self, partition: PartitionView<'_>) -> bool {
+        let holds = |condition: PartitionCondition| condition.finds(partition, &self.context);
         self.is_on_broker(partition) && self.filter.condition.is_none_or(holds)
     }
 
@@ -241,8 +234,9 @@ mod tests {
     use super::PartitionCondition::{Reassigning, UnderMinIsr, UnderReplicated};
     use super::*;
     use crate::http::v1::partition_conditions::NAMES;
-    use yakt_core::base::ids::{Stamp, Uuid};
-    use yakt_core::records::{PartitionRecord, Record, TopicRecord};
+    use yakt_core::base::ids::{ConfigKind, Stamp, Uuid};
+    use yakt_core::records::{ConfigRecord, PartitionRecord, Record, TopicRecord};
+    use yakt_core::rules::configs::broker_values::BrokerValues;
 
     const BROKERS: i32 = 40;
 
@@ -254,6 +248,12 @@ mod tests {
             let stamp = Stamp { offset: image.end_offset(), time: 0 };
             image.apply(&record, stamp).unwrap();
         };
+        apply_record(Record::Config(ConfigRecord {
+            resource_type: ConfigKind::Broker as i8,
+            resource_name: String::new(),
+            name: "min.insync.replicas".to_owned(),
+            value: Some("2".to_owned()),
+        }));
         for topic in 0..topics {
             let topic_id = Uuid::from_u128(1_000 + topic as u128);
             let name = format!("t{:05}", topic * 7 % topics);
@@ -300,16 +300,20 @@ mod tests {
         sees_all_topics: bool,
         budget: &'a ItemBudget,
     ) -> PartitionSearch<'a> {
-        let min_isr_lookup: &dyn Fn(&str) -> Option<i32> = match sees_all_topics {
-            true => &|_| Some(2),
-            false => &|topic| (!topic.ends_with('3')).then_some(2),
+        let can_describe: &dyn Fn(&str) -> bool = match sees_all_topics {
+            true => &|_| true,
+            false => &|topic| !topic.ends_with('3'),
         };
-        let context = ConditionContext::new(image, Default::default());
+        let context = ConditionContext::new(
+            &BrokerValues::without_files(image),
+            &[].into(),
+            Default::default(),
+        );
         PartitionSearch {
             filter,
             image,
             context,
-            min_isr_lookup,
+            can_describe,
             can_describe_all: sees_all_topics,
             budget,
         }
@@ -318,14 +322,13 @@ mod tests {
     fn assert_equals_full_scan(search: &PartitionSearch<'_>) {
         let PartitionFilter { condition, broker, ref start, limit, .. } = *search.filter;
         let topics = search.image.topics();
-        let visible_topics = topics.filter(|topic| (search.min_isr_lookup)(topic.name()).is_some());
+        let visible_topics = topics.filter(|topic| (search.can_describe)(topic.name()));
         let on_broker: Vec<_> = visible_topics
             .flat_map(TopicView::partitions)
             .filter(|partition| search.is_on_broker(*partition))
             .collect();
         let key = |partition: &PartitionView<'_>| (partition.topic_id(), partition.index());
-        let matching_partitions =
-            on_broker.iter().filter(|partition| search.matches((**partition, 2)));
+        let matching_partitions = on_broker.iter().filter(|partition| search.matches(**partition));
         let expected: Vec<_> = matching_partitions
             .clone()
             .filter(|it| (it.topic_name().to_owned(), it.index()) >= *start)
@@ -341,7 +344,7 @@ mod tests {
         );
         if condition.is_none() {
             let mut counts = ConditionCounts::default();
-            on_broker.iter().for_each(|partition| counts.add(search.conditions((*partition, 2))));
+            on_broker.iter().for_each(|partition| counts.add(search.conditions(*partition)));
             assert_eq!(search.count_conditions(), counts, "{broker:?}");
         }
     }

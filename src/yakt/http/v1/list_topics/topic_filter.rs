@@ -14,12 +14,13 @@ use crate::http::page_cursor;
 use crate::http::response::HttpError;
 use crate::http::size_measurement::SizeMeasurement;
 use crate::http::v1::describe_brokers_acls_users::parse_limit;
-use crate::http::v1::partition_conditions::PartitionCondition;
+use crate::http::v1::partition_conditions::{ConditionContext, PartitionCondition};
 use yakt_core::base::ids::{ApiKey, ConfigResource};
 use yakt_core::health::PartitionIds;
 use yakt_core::image::{Image, TopicView};
 use yakt_core::rules::ReadContext;
 use yakt_core::rules::access::authorize::{AclOperation, AclResource, RequestAuthorizer};
+use yakt_core::rules::configs::broker_values::BrokerValues;
 use yakt_core::rules::policy::TopicPolicy;
 
 /// A listed topic needs several lookups of its configuration.
@@ -73,7 +74,9 @@ impl TopicFilter {
         let topics = RequestAuthorizer::of(view, ApiKey::Metadata);
         let configs = RequestAuthorizer::of(view, ApiKey::DescribeConfigs);
         let inherited_configs = InheritedConfigs::new(&ReadContext { image, ..*view }, files);
-        let lister = TopicLister::new(image, &inherited_configs, policy, sizes, uncleanly_elected);
+        let values = BrokerValues::of(&ReadContext { image, ..*view });
+        let context = ConditionContext::new(&values, files, uncleanly_elected);
+        let lister = TopicLister::new(image, &inherited_configs, policy, sizes, context);
         let has_configs =
             |name: &str| configs.may_also(AclOperation::DescribeConfigs, AclResource::Topic(name));
         let is_match = |topic: &TopicView<'_>| {

@@ -10,7 +10,6 @@ use crate::http::v1::partition_conditions::{
     ConditionContext, ConditionCounts, PartitionCondition, PartitionConditions,
 };
 use yakt_core::base::ids::ConfigResource;
-use yakt_core::health::PartitionIds;
 use yakt_core::image::{Image, TopicView};
 use yakt_core::rules::configs::{MIN_INSYNC_REPLICAS, Overrides, overrides};
 use yakt_core::rules::policy::TopicPolicy;
@@ -33,7 +32,7 @@ pub(super) struct TopicLister<'a> {
     retention: InheritedValue,
     retention_bytes: InheritedValue,
     cleanup_policy: InheritedValue,
-    context: ConditionContext,
+    context: ConditionContext<'a>,
     policy: Option<Arc<TopicPolicy>>,
     pub(super) sizes: Option<&'a SizeMeasurement>,
 }
@@ -44,7 +43,7 @@ impl<'a> TopicLister<'a> {
         inherited_configs: &InheritedConfigs<'_>,
         policy: Option<Arc<TopicPolicy>>,
         sizes: Option<&'a SizeMeasurement>,
-        uncleanly_elected: PartitionIds,
+        context: ConditionContext<'a>,
     ) -> Self {
         Self {
             image,
@@ -52,7 +51,7 @@ impl<'a> TopicLister<'a> {
             retention: inherited_configs.value_by_name(RETENTION_MS),
             retention_bytes: inherited_configs.value_by_name(RETENTION_BYTES),
             cleanup_policy: inherited_configs.value_by_name(CLEANUP_POLICY),
-            context: ConditionContext::new(image, uncleanly_elected),
+            context,
             policy,
             sizes,
         }
@@ -60,10 +59,6 @@ impl<'a> TopicLister<'a> {
 
     pub(super) fn topic_overrides(&self, topic: &str) -> Overrides<'a> {
         overrides(self.image, &ConfigResource::topic(topic))
-    }
-
-    fn min_isr(&self, topic: &str) -> i32 {
-        self.min_isr.min_isr(self.image, topic)
     }
 
     pub(super) fn min_isr_text(&self, topic: &str) -> TopicValue<'_> {
@@ -82,23 +77,19 @@ impl<'a> TopicLister<'a> {
         self.cleanup_policy.value_for_topic(self.image, topic, CLEANUP_POLICY)
     }
 
-    /// Whether any partition of the topic is in this condition.
+    /// Whether a search for this condition finds any partition of the topic.
     pub(super) fn has_condition(
         &self,
         topic: TopicView<'_>,
         condition: PartitionCondition,
     ) -> bool {
-        let min_isr = self.min_isr(topic.name());
-        topic
-            .partitions()
-            .any(|partition| condition.matches_partition(partition, min_isr, &self.context))
+        topic.partitions().any(|partition| condition.finds(partition, &self.context))
     }
 
     pub(super) fn count_conditions(&self, topic: TopicView<'_>) -> ConditionCounts {
-        let min_isr = self.min_isr(topic.name());
         let mut counts = ConditionCounts::default();
         for partition in topic.partitions() {
-            counts.add(PartitionConditions::new(partition, min_isr, &self.context));
+            counts.add(PartitionConditions::new(partition, &self.context));
         }
         counts
     }
@@ -129,7 +120,10 @@ impl<'a> TopicLister<'a> {
             partition_count: topic.partition_count(),
             replication_factor: replication_factor(topic),
             states: self.count_conditions(topic).counts_by_name(),
-            min_insync_replicas: (has_configs && min_isr.1.is_none()).then(|| self.min_isr(name)),
+            min_insync_replicas: min_isr
+                .0
+                .filter(|_| has_configs)
+                .map(|text| text.trim().parse().unwrap_or(1)),
             retention_ms: parse_number(retention.0).filter(|_| has_configs),
             cleanup_policy: cleanup_policy.0.filter(|_| has_configs).map(str::to_owned),
             assumed: assumed_fields.filter(|_| has_configs).collect(),
