@@ -12,7 +12,7 @@
 //! | `balance` `balance_topics` `balance_leaders` `unevenness` | the goals of a rebalance, and why one is missed |
 //! | `replication_factor` | which replicas are added or removed |
 //! | `rack_spread` | which moves make the failure of a rack worse |
-//! | [`scheduler`] `wait_reasons` `stalled_copies` `refused_copies` | which moves start next, and why others wait |
+//! | [`scheduler`] `wait_reasons` `stalled_copies` `refused_copies` [`unknown_disks`] | which moves start next, and why others wait |
 //! | [`round`] | the records that start moves; `rules/stored_state/move_throttles.rs` has their throttles |
 //! | [`other_tools`] | reassignments and cancellations of Kafka's tools |
 //! | [`report`] `progress` `notes` | what commands, HTTP and metrics show |
@@ -32,6 +32,7 @@ pub mod scheduler;
 mod wait_reasons;
 mod stalled_copies;
 mod refused_copies;
+pub mod unknown_disks;
 pub mod round;
 pub(crate) mod other_tools;
 pub mod report;
@@ -52,6 +53,8 @@ mod maintenance_tests;
 mod planner_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod unknown_disk_tests;
 #[cfg(test)]
 mod unknown_minimum_tests;
 

@@ -43,7 +43,13 @@ pub(super) async fn measure_partition_moves(
     bench.run_load(1, 1, workload.warm_up_duration, CREATE_ONE_TOPIC).await?;
     let baseline_latencies = latencies().await?;
     let address = &cluster.nodes[0].address;
-    cluster::command_output(env.yakt_command().args(["decommission", "1", address, "--yes"]))?;
+    cluster::command_output(env.yakt_command().args([
+        "decommission",
+        "1",
+        address,
+        "--allow-unknown-disks",
+        "--yes",
+    ]))?;
     let move_latencies = latencies().await?;
     let report = cluster::command_output(env.yakt_command().args(["moves", address, "--json"]))?;
     let report: serde_json::Value = report.parse()?;

@@ -177,7 +177,7 @@ class ConsoleCluster(Cluster):
 
     def decommission(self, broker: int) -> None:
         """Only brokers with heartbeats get replicas. The moves never end, since no broker copies anything."""
-        self.request(f"/v1/brokers/{broker}/decommission?allow_fewer_racks=true&force=true", method="POST")
+        self.request(f"/v1/brokers/{broker}/decommission?allow_fewer_racks=true&allow_unknown_disks=true&force=true", method="POST")
 
     def cancel_decommission(self, broker: int) -> None:
         self.request(f"/v1/brokers/{broker}/decommission", method="DELETE")

@@ -12,8 +12,8 @@ use crate::moves::summary::{MoveSummary, OperationKind};
 use crate::rules::policy::RULE_PREFIX;
 use crate::rules::stored_state::StoredFeature;
 use crate::rules::stored_state::move_intent::{
-    DECOMMISSION, EPOCHS, FACTORS, LAST_OPERATION, LIMITED_REBALANCE, MoveIntent, PAUSED,
-    REBALANCE, SAVED_RATES, THROTTLE, parse_entry, parse_factor, parse_rebalance,
+    DECOMMISSION, DISK_CHECKS, EPOCHS, FACTORS, LAST_OPERATION, LIMITED_REBALANCE, MoveIntent,
+    PAUSED, REBALANCE, SAVED_RATES, THROTTLE, parse_entry, parse_factor, parse_rebalance,
 };
 use crate::rules::stored_state::move_throttles::{FOLLOWER_LIST, LEADER_LIST, has_marked_entry};
 use crate::rules::stored_state::undersized_topics;
@@ -137,6 +137,7 @@ impl ChangeGroup {
             // A pause also ends with the last operation.
             true if has(PAUSED) => "resumed the moves".to_owned(),
             true if has(EPOCHS) => "updated the list of decommissioned brokers".to_owned(),
+            true if has(DISK_CHECKS) => "changed which moves need the sizes of disks".to_owned(),
             true if has(SAVED_RATES) && self.action == "config.set" => {
                 "saved the replication throttle of all brokers until the moves end".to_owned()
             }

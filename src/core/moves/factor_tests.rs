@@ -55,7 +55,7 @@ impl Operation {
     }
 
     fn refusal_message(&self, action: MovesAction) -> String {
-        let request = MovesRequest { action, throttle: None, is_dry_run: false, is_command: true };
+        let request = MovesRequest::new(action);
         match YaktRequest::Moves(request)
             .decide(&self.cluster.decision_context(0))
             .map(|decision| (decision.records.len(), decision.response))

@@ -24,6 +24,8 @@ pub struct MovesReport {
     pub notes: Vec<String>,
     /// Whether a rebalance is requested.
     pub is_rebalancing: bool,
+    /// Whether planned copies need `allow_unknown_disks`, because the free space of their destinations is unknown.
+    pub has_unknown_disks: bool,
     /// The throttle of each broker in bytes per second, for each direction.
     pub throttle: u64,
     /// Partitions that are moving.

@@ -15,6 +15,7 @@ use super::report::MovesReport;
 use super::round::{MoveRound, MoveSlots, RunningTarget};
 use super::stalled_copies::StalledCopies;
 use super::summary::{OperationKind, OperationLog};
+use super::unknown_disks::checking_operation;
 use super::wait_reasons::{self, MoveDelay};
 use super::{MoveContext, PartitionKey, partition_key};
 use crate::base::ids::{BrokerId, Millis};
@@ -22,6 +23,7 @@ use crate::image::{Image, PartitionView};
 use crate::rules::elections::leader_eligibility::is_online;
 use crate::rules::maintenance::broker_reliability::{BrokerDoubt, BrokerDoubts};
 use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
+use crate::rules::stored_state::disk_checks::CheckedOperation;
 use crate::rules::stored_state::move_intent::{MoveIntent, stored_epochs};
 use crate::rules::stored_state::move_throttles;
 use crate::rules::topics::new_partitions::has_uncordoned_dirs;
@@ -35,7 +37,7 @@ const ELECTIONS_MAX: usize = 100;
 /// A copy can end this long after the round that saw it last.
 const ROUND_MS_MAX: Millis = 2_000;
 
-/// If no broker reports sizes, copies start by count only after this time. The first login can fail on a busy broker.
+/// If no broker reports sizes, copies start by count or are blocked only after this time. The first login can fail on a busy broker.
 const SIZES_TIMEOUT_MS: Millis = 15_000;
 
 /// The state between two rounds.
@@ -62,6 +64,8 @@ pub struct MoveScheduler {
     had_sizes: bool,
     /// The first round in which a broker had failed to report.
     first_failure_at: Option<Millis>,
+    /// For each operation with copies that need `--allow-unknown-disks`, the destination of the first one.
+    unknown_disks: BTreeMap<CheckedOperation, BrokerId>,
     /// Whether the last round found nothing that belongs to the controller.
     is_clean: bool,
     /// Since when this leader has seen that all decommissioned brokers are gone.
@@ -101,6 +105,11 @@ impl MoveScheduler {
     /// The partitions that cannot get their replication factor: the topic, and the cause with its remedy.
     pub fn factor_obstacles(&self) -> &[(String, String)] {
         &self.plan.factor_obstacles
+    }
+
+    /// A broker to which this operation would copy although its free space is unknown.
+    pub fn unknown_disk(&self, operation: CheckedOperation) -> Option<BrokerId> {
+        self.unknown_disks.get(&operation).copied()
     }
 
     /// Notes which brokers cannot be counted on. A missing report is not kept: the next heartbeat brings it.
@@ -161,6 +170,8 @@ impl MoveScheduler {
         };
         let mut report = self.progress.build_report(ctx, &state);
         report.notes.extend(self.refused_copies.first_text());
+        self.unknown_disks = self.find_unknown_disks(ctx);
+        report.has_unknown_disks = !self.unknown_disks.is_empty();
         let is_quiet = self.plan.moves.iter().enumerate().all(|(position, planned_move)| {
             !planned_move.copies() || delays.get(&position).is_some_and(|delay| delay.is_blocking())
         }) || intent.paused.is_some();
@@ -420,10 +431,17 @@ impl MoveScheduler {
         let mut outcome = Ok(());
         let is_awaiting_sizes =
             self.first_failure_at.is_some_and(|time| (ctx.now - time).abs() < SIZES_TIMEOUT_MS);
-        for broker in planned_move.adding().filter(|_| self.had_sizes || is_awaiting_sizes) {
-            ctx.sizes.broker_bytes(broker).ok_or(MoveDelay::SizesUnknown(broker))?;
+        for broker in planned_move.adding() {
+            if ctx.sizes.broker_bytes(broker).is_none() && (self.had_sizes || is_awaiting_sizes) {
+                return Err(MoveDelay::SizesUnknown(broker));
+            }
             let percent = ctx.view.settings.yakt_moves_disk_max_percent;
-            let Some(space) = ctx.sizes.free_space(broker, percent) else { continue };
+            let Some(space) = ctx.sizes.free_space(broker, percent) else {
+                match checking_operation(ctx, partition, planned_move) {
+                    Some(_) => return Err(MoveDelay::UnknownDisk(broker)),
+                    None => continue,
+                }
+            };
             if bytes.max(1) > space.at_once {
                 return Err(MoveDelay::NoSpace(broker));
             }
@@ -446,6 +464,24 @@ impl MoveScheduler {
         }
     }
 
+    /// Unlike the delays, this also has the moves that still wait for something else.
+    fn find_unknown_disks(&self, ctx: &MoveContext<'_>) -> BTreeMap<CheckedOperation, BrokerId> {
+        let percent = ctx.view.settings.yakt_moves_disk_max_percent;
+        // While other brokers report, a copy waits for a silent one, with any option.
+        let is_awaited = |id| self.had_sizes && ctx.sizes.broker_bytes(id).is_none();
+        let is_unknown =
+            |id: &BrokerId| ctx.sizes.free_space(*id, percent).is_none() && !is_awaited(*id);
+        let entries = self.plan.moves.iter().rev().filter_map(|planned_move| {
+            let broker = planned_move.adding().find(is_unknown)?;
+            let (topic, index) = planned_move.partition;
+            let partition = ctx.view.image.partition(topic, index)?;
+            Some((checking_operation(ctx, partition, planned_move)?, broker))
+        });
+        let mut unknown_disks = BTreeMap::new();
+        unknown_disks.extend(entries);
+        unknown_disks
+    }
+
     fn moving_partitions<'a>(&self, image: &'a Image) -> impl Iterator<Item = PartitionView<'a>> {
         self.running_moves.keys().filter_map(|(topic, index)| image.partition(*topic, *index))
     }
@@ -460,6 +496,7 @@ impl PlanBasis {
         Self {
             intent: MoveIntent {
                 throttle: None,
+                disk_checks: BTreeSet::new(),
                 removed_brokers: BTreeSet::new(),
                 ..ctx.intent.clone()
             },

@@ -77,6 +77,8 @@ pub(super) struct Operation {
     pub(super) broker_volumes: Option<fn(i32) -> Vec<u64>>,
     /// The other active brokers send a heartbeat before each decision.
     pub(super) silent_brokers: Vec<i32>,
+    /// The option of the requests that begin an operation.
+    pub(super) allows_unknown_disks: bool,
 }
 
 impl Operation {
@@ -86,6 +88,7 @@ impl Operation {
             scheduler: MoveScheduler::default(),
             broker_volumes: None,
             silent_brokers: Vec::new(),
+            allows_unknown_disks: true,
         }
     }
 
@@ -115,10 +118,9 @@ impl Operation {
 
     pub(super) fn send_request(&mut self, action: MovesAction, throttle: Option<u64>) {
         let request = YaktRequest::Moves(MovesRequest {
-            action,
             throttle,
-            is_dry_run: false,
-            is_command: true,
+            allows_unknown_disks: self.allows_unknown_disks && action.begins_operation(),
+            ..MovesRequest::new(action)
         });
         let decision = request.decide(&self.cluster.decision_context(0)).unwrap();
         self.cluster.apply_decision(decision);

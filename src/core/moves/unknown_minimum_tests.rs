@@ -64,8 +64,7 @@ fn factor_is_not_lowered_below_the_minimum_in_the_files() {
 
     let op = operation_with_unknown_files(&[1, 2, 3]);
     report_files(&op, "min.insync.replicas=2");
-    let request =
-        MovesRequest { action: action(), throttle: None, is_dry_run: false, is_command: true };
+    let request = MovesRequest::new(action());
     let decision = YaktRequest::Moves(request).decide(&op.cluster.decision_context(0)).unwrap();
     let response = format!("{:?}", decision.response);
     assert!(response.contains("Topic a has min.insync.replicas=2"), "{response}");

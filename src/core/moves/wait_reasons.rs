@@ -12,7 +12,7 @@
 //! A broker that `--if-can-stop` has demoted can stop at any time. No move makes a partition depend on it.
 
 use super::planned_move::PlannedMove;
-use super::{partition_name, rack_spread};
+use super::{partition_name, rack_spread, unknown_disks};
 use crate::base::ids::BrokerId;
 use crate::image::{Image, PartitionView};
 use crate::rules::maintenance::broker_reliability::BrokerDoubt;
@@ -26,6 +26,8 @@ use crate::rules::topics::new_partitions::has_uncordoned_dirs;
 pub(super) enum MoveDelay {
     NoLeader,
     NoSpace(BrokerId),
+    /// The move needs the free space of this broker, which is unknown.
+    UnknownDisk(BrokerId),
     StopsWrites,
     BelowMinIsr,
     /// The move is safe only for some values of `min.insync.replicas`, and this broker has not reported its own.
@@ -54,6 +56,7 @@ impl MoveDelay {
             self,
             Self::NoLeader
                 | Self::NoSpace(_)
+                | Self::UnknownDisk(_)
                 | Self::StopsWrites
                 | Self::BelowMinIsr
                 | Self::UnknownMinIsr(_)
@@ -73,6 +76,11 @@ impl MoveDelay {
             Self::NoSpace(id) => format!(
                 "{name} does not fit on the fullest disk of broker {} within yakt.moves.disk.max.percent",
                 id.0
+            ),
+            Self::UnknownDisk(id) => format!(
+                "{name} may not fit on broker {}, whose free space is unknown. {} with `yakt moves`",
+                id.0,
+                unknown_disks::REMEDY
             ),
             Self::StopsWrites => format!(
                 "{name} has fewer replicas than min.insync.replicas, so it would reject writes with acks=all \

@@ -7,6 +7,7 @@
 //! set them only there. So [`StoredState`] reads both places, and the active controller moves each key to its own. A key
 //! that is in both has the value of the defaults, which is the later one.
 
+pub mod disk_checks;
 pub mod move_intent;
 pub mod move_removal;
 pub mod move_throttles;

@@ -21,6 +21,7 @@ use yakt_core::base::text::input_grammar::rate_warning;
 use yakt_core::base::text::normalization::trim;
 use yakt_core::moves::report::{MoveState, MovesReport, parse_throttle};
 use yakt_core::moves::summary::OperationKind;
+use yakt_core::moves::unknown_disks;
 
 /// Most partitions that are listed without `--all`.
 const LISTED_MAX: usize = 20;
@@ -123,6 +124,9 @@ struct SharedMoveArgs {
     /// Bytes per second that each broker may send and receive for moves, such as 80MB. An operation begins with 50MB.
     #[arg(long, value_name = "RATE", value_parser = ThrottleOption::parse)]
     throttle: Option<ThrottleOption>,
+    /// Copy also to brokers whose free space is unknown. A full disk stops its broker.
+    #[arg(long, conflicts_with = "cancel")]
+    allow_unknown_disks: bool,
     /// Show the progress until the moves end, at most for this time, such as 10m; then the result. The exit status is 2 if
     /// the time is over, or if the moves are cancelled, blocked or paused.
     #[arg(long, value_name = "TIME", value_parser = parse_bounded_duration)]
@@ -216,7 +220,7 @@ pub(super) fn run_moves(args: &MovesArgs) -> anyhow::Result<ExitCode> {
 fn cancel_all_operations(args: &SharedMoveArgs) -> anyhow::Result<ExitCode> {
     let controllers = args.cluster.bootstrap_controllers()?;
     let send = |action| {
-        let request = MovesRequest { action, throttle: None, is_dry_run: false, is_command: true };
+        let request = MovesRequest::new(action);
         anyhow::Ok(block_on(maintenance::change_moves(&controllers, request))??.0)
     };
     let mut report = send(MovesAction::Show)?;
@@ -284,6 +288,7 @@ fn send_moves_request(
     let request = MovesRequest {
         action: action.clone(),
         throttle: args.throttle.as_ref().map(|throttle| throttle.bytes_per_second),
+        allows_unknown_disks: args.allow_unknown_disks,
         is_dry_run,
         is_command: true,
     };
@@ -300,6 +305,9 @@ fn send_moves_request(
     print_report(args, &action, &report, is_dry_run || refusal.is_some())?;
     match refusal {
         Some(reason) if args.json => bail!("{reason}"),
+        Some(reason) if unknown_disks::is_refusal(&reason) => {
+            bail!("nothing was changed. {reason}")
+        }
         Some(_) if matches!(action, MovesAction::ChangeReplicationFactor { .. }) => {
             bail!(
                 "some partitions cannot get the factor, so nothing was changed; --force changes the others"
@@ -309,7 +317,8 @@ fn send_moves_request(
             bail!("some replicas cannot move, so nothing was changed; --force moves the others")
         }
         None if is_dry_run && !args.json => {
-            print_line("Nothing was changed. With --yes, this begins.")?
+            let option = if report.has_unknown_disks { " --allow-unknown-disks" } else { "" };
+            print_line(&format!("Nothing was changed. With --yes{option}, this begins."))?
         }
         None => {}
     }

@@ -33,6 +33,7 @@ use yakt_core::moves::round::MoveRound;
 use yakt_core::moves::scheduler::MoveScheduler;
 use yakt_core::moves::sizes::ReplicaSizes;
 use yakt_core::moves::summary::{MoveSummary, OperationKind};
+use yakt_core::moves::unknown_disks;
 use yakt_core::rules::maintenance::broker_reliability::{BrokerDoubts, RequestMark, broker_doubts};
 use yakt_core::rules::maintenance::protected_replicas::DeferredRemovals;
 use yakt_core::rules::stored_state::move_intent::{MoveIntent, stored_epochs};
@@ -390,6 +391,7 @@ impl Operation for MovesRequest {
         if is_start {
             trial_scheduler.discard_plan();
         }
+        let begun_operations = request.begun_operations(&state.image);
         let (trial_scheduler, _, mut report) =
             service.schedule_moves(controller, state, trial_scheduler, intent, sizes).await?;
         report.throttle = request.throttle.unwrap_or(report.throttle);
@@ -408,6 +410,13 @@ impl Operation for MovesRequest {
             }
             _ => None,
         };
+        // A plan is still shown, because an operator needs it to check the disks.
+        let unknown_disk =
+            begun_operations.into_iter().find_map(|it| trial_scheduler.unknown_disk(it));
+        let refusal = unknown_disk
+            .filter(|_| !request.is_dry_run)
+            .map(unknown_disks::refusal_text)
+            .or(refusal);
         if (request.is_dry_run || refusal.is_some())
             && matches!(request.action, MovesAction::ChangeReplicationFactor { .. })
         {
@@ -419,7 +428,11 @@ impl Operation for MovesRequest {
 
     fn obstacle(outcome: &MovesOutcome) -> Option<String> {
         let reason = outcome.refusal.as_ref()?;
-        Some(format!("{reason}. Nothing was changed; force=true begins with the others."))
+        let option = match unknown_disks::is_refusal(reason) {
+            true => "that option is allow_unknown_disks=true",
+            false => "force=true begins with the others",
+        };
+        Some(format!("{reason}. Nothing was changed; {option}."))
     }
 
     async fn commit(

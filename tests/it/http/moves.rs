@@ -58,7 +58,7 @@ async fn decommission_is_planned_started_paused_and_cancelled() {
         ("POST", "/v1/replication-factor?factor=2&topics=a", 400, "registered brokers, which is 1"),
         ("DELETE", "/v1/replication-factor", 400, "No replication factor"),
         ("POST", "/v1/moves?paused=true", 400, "No decommission or rebalance"),
-        ("POST", "/v1/moves", 400, "paused or throttle"),
+        ("POST", "/v1/moves", 400, "paused, throttle or"),
     ] {
         let response = client.send_and_validate(method, path, "").await;
         assert!(

@@ -198,7 +198,10 @@ impl Cluster {
     }
 
     pub(super) fn request_moves(&mut self, action: MovesAction) -> bool {
-        let request = MovesRequest { action, throttle: None, is_dry_run: false, is_command: true };
+        let request = MovesRequest {
+            allows_unknown_disks: action.begins_operation(),
+            ..MovesRequest::new(action)
+        };
         self.send_request(Box::new(YaktRequest::Moves(request)), 0).is_some()
     }
 

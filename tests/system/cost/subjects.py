@@ -222,6 +222,7 @@ REGISTER_BROKER = [Form(HTTP_ENDPOINT | {"brokerId": t.NEW_BROKER})]
 RECORD_PRODUCER = [Form({"brokerId": t.BROKER})]
 CHANGED_RECORDS = [Form({"timestamp": 0}), Form({"timestamp": None, "offset": 1}, name="by offset")]
 A_TOPIC = [Form({"name": t.TOPIC})]
+ANY_DISKS = {"allow_unknown_disks": "true"}
 A_BROKER = [Form({"id": t.BROKER})]
 POLICY_RULE = t.Series(lambda _, index: f"r{index:07}.topics=topic-.*{index}\nr{index:07}.replication.factor=4..\n")
 
@@ -291,13 +292,13 @@ ROUTES = {
     "POST /v1/elect": [Form()],
     "GET /v1/moves": READ_ONLY,
     "GET /v1/moves/plan": READ_ONLY,
-    "POST /v1/moves": [Form({"throttle": "1000000"}, preparation="/v1/rebalance")],
-    "POST /v1/brokers/{id}/decommission": A_BROKER,
-    "DELETE /v1/brokers/{id}/decommission": [Form({"id": t.BROKER}, preparation="/v1/brokers/1/decommission")],
-    "POST /v1/rebalance": [Form()],
-    "DELETE /v1/rebalance": [Form(preparation="/v1/rebalance")],
-    "POST /v1/replication-factor": [Form({"topics": t.TOPIC, "factor": 4})],
-    "DELETE /v1/replication-factor": [Form(preparation="/v1/replication-factor?topics=topic-0000000&factor=4")],
+    "POST /v1/moves": [Form({"throttle": "1000000"}, preparation="/v1/rebalance?allow_unknown_disks=true")],
+    "POST /v1/brokers/{id}/decommission": [Form({"id": t.BROKER} | ANY_DISKS)],
+    "DELETE /v1/brokers/{id}/decommission": [Form({"id": t.BROKER}, preparation="/v1/brokers/1/decommission?allow_unknown_disks=true")],
+    "POST /v1/rebalance": [Form(ANY_DISKS)],
+    "DELETE /v1/rebalance": [Form(preparation="/v1/rebalance?allow_unknown_disks=true")],
+    "POST /v1/replication-factor": [Form({"topics": t.TOPIC, "factor": 4} | ANY_DISKS)],
+    "DELETE /v1/replication-factor": [Form(preparation="/v1/replication-factor?topics=topic-0000000&factor=4&allow_unknown_disks=true")],
     "GET /v1/policy": READ_ONLY,
     "PUT /v1/policy": [Form({"body": [POLICY_RULE]})],
     "DELETE /v1/policy": [Form()],

@@ -17,6 +17,7 @@ use crate::image::{Image, PartitionView, TopicView};
 use crate::moves::round::MoveRound;
 use crate::rules::maintenance::min_isr_lookup::MinIsrLookup;
 use crate::rules::policy::guard::PolicyGuard;
+use crate::rules::stored_state::disk_checks::CheckedOperation;
 use crate::rules::stored_state::move_intent::{
     Decommission, FactorChange, MoveIntent, RebalanceLimits,
 };
@@ -40,6 +41,10 @@ pub struct MovesRequest {
     pub action: MovesAction,
     /// The new throttle in bytes per second.
     pub throttle: Option<u64>,
+    /// Whether the operation that it begins may copy to disks of unknown size; with any other action, all operations. Older
+    /// releases ignore it, and allow that anyway.
+    #[serde(default)]
+    pub allows_unknown_disks: bool,
     /// Whether to return the result without changing anything.
     pub is_dry_run: bool,
     /// Whether a command sends it, and not the HTTP API.
@@ -124,9 +129,37 @@ impl MovesAction {
 }
 
 impl MovesRequest {
+    /// The request of a command, without options.
+    pub fn new(action: MovesAction) -> Self {
+        Self {
+            action,
+            throttle: None,
+            allows_unknown_disks: false,
+            is_dry_run: false,
+            is_command: true,
+        }
+    }
+
+    /// The operations that it begins, by their names in the disk checks.
+    pub fn begun_operations(&self, image: &Image) -> Vec<CheckedOperation> {
+        match &self.action {
+            MovesAction::Decommission { brokers, .. } => {
+                brokers.iter().map(|id| CheckedOperation::Decommission(BrokerId(*id))).collect()
+            }
+            MovesAction::Rebalance(_) | MovesAction::LimitedRebalance { .. } => {
+                vec![CheckedOperation::Rebalance]
+            }
+            MovesAction::ChangeReplicationFactor { topics, .. } => {
+                let topics = topics.iter().filter_map(|name| image.topic_by_name(name));
+                topics.map(|topic| CheckedOperation::FactorChange(topic.id())).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// Whether it only reads the state.
     pub fn is_read(&self) -> bool {
-        self.action == MovesAction::Show && self.throttle.is_none()
+        self.action == MovesAction::Show && self.throttle.is_none() && !self.allows_unknown_disks
     }
 
     /// The intent after this request.
@@ -189,6 +222,13 @@ impl MovesRequest {
                     .ok_or_else(|| invalid_request("No rebalance is in progress."))?;
                 intent.rebalance_limits = RebalanceLimits::default();
             }
+        }
+        let begun_operations = self.begun_operations(image);
+        intent.disk_checks = intent.current_disk_checks().collect();
+        match (self.allows_unknown_disks, self.action.begins_operation()) {
+            (false, _) => intent.disk_checks.extend(begun_operations),
+            (true, true) => intent.disk_checks.retain(|it| !begun_operations.contains(it)),
+            (true, false) => intent.disk_checks.clear(),
         }
         if intent.is_idle() {
             (intent.paused, intent.throttle) = (None, None);

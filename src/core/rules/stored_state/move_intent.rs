@@ -7,6 +7,7 @@
 //! | `yakt.rebalance` | `*`, or topics |
 //! | `yakt.rebalance.limited` | the same with options: `*;leaders-only;exclude=a,b` |
 //! | `yakt.replication.factor` | topics, each with its factor and its id: `a:3:ID,b:2:ID:fewer-racks` |
+//! | `yakt.moves.disk.checks` | see `disk_checks.rs` |
 //! | `yakt.moves.paused` | the reason |
 //! | `yakt.moves.throttle` | bytes per second |
 //!
@@ -23,12 +24,14 @@ use crate::base::text::normalization::list;
 use crate::image::{Image, TopicView};
 use crate::records::Record;
 use crate::rules::stored_state::StoredState;
+use crate::rules::stored_state::disk_checks::{self, CheckedOperation};
 
 pub const DECOMMISSION: &str = "yakt.decommission";
 pub(crate) const EPOCHS: &str = "yakt.decommission.epochs";
 pub const REBALANCE: &str = "yakt.rebalance";
 pub(crate) const LIMITED_REBALANCE: &str = "yakt.rebalance.limited";
 pub(crate) const FACTORS: &str = "yakt.replication.factor";
+pub(crate) const DISK_CHECKS: &str = "yakt.moves.disk.checks";
 pub(crate) const PAUSED: &str = "yakt.moves.paused";
 pub const THROTTLE: &str = "yakt.moves.throttle";
 /// The cluster-wide rates from before the operation, as `leader/follower`. It exists while the controller's are set.
@@ -36,12 +39,13 @@ pub(crate) const SAVED_RATES: &str = "yakt.moves.saved.rates";
 /// The summary of the last operation.
 pub(crate) const LAST_OPERATION: &str = "yakt.moves.last";
 /// All keys of moves.
-pub const KEYS: [&str; 9] = [
+pub const KEYS: [&str; 10] = [
     DECOMMISSION,
     EPOCHS,
     REBALANCE,
     LIMITED_REBALANCE,
     FACTORS,
+    DISK_CHECKS,
     PAUSED,
     THROTTLE,
     SAVED_RATES,
@@ -66,6 +70,8 @@ pub struct MoveIntent {
     pub rebalance_limits: RebalanceLimits,
     /// The topics whose replication factor is being changed, by name.
     pub factors: BTreeMap<String, FactorChange>,
+    /// The operations that copy only to disks of known size.
+    pub disk_checks: BTreeSet<CheckedOperation>,
     /// Why no move may start.
     pub paused: Option<String>,
     /// The requested throttle in bytes per second.
@@ -116,6 +122,7 @@ impl MoveIntent {
             factors: list(config.get(FACTORS).unwrap_or_default())
                 .filter_map(parse_factor)
                 .collect(),
+            disk_checks: disk_checks::parse(config.get(DISK_CHECKS).unwrap_or_default()),
             paused: config.get(PAUSED).map(str::to_owned),
             throttle: config.get(THROTTLE).and_then(|text| text.parse().ok()),
         };
@@ -198,6 +205,19 @@ impl MoveIntent {
         self.decommissions.keys().any(|broker| image.replica_count(*broker) > 0)
     }
 
+    /// The disk checks whose operations have not ended.
+    pub(crate) fn current_disk_checks(&self) -> impl Iterator<Item = CheckedOperation> {
+        self.disk_checks.iter().copied().filter(|operation| match operation {
+            CheckedOperation::Decommission(id) => {
+                self.is_leaving(*id) || self.removed_brokers.contains(id)
+            }
+            CheckedOperation::Rebalance => self.rebalance.is_some(),
+            CheckedOperation::FactorChange(id) => {
+                self.factors.values().any(|it| it.topic_id == *id)
+            }
+        })
+    }
+
     /// The records that make this the stored intent. Pause and throttle end with the last operation.
     pub fn records(&self, image: &Image) -> Vec<Record> {
         let entries: Vec<_> = self.decommissions.iter().map(format_entry).collect();
@@ -219,6 +239,7 @@ impl MoveIntent {
             (REBALANCE, rebalance.clone().filter(|_| !is_limited)),
             (LIMITED_REBALANCE, rebalance.filter(|_| is_limited)),
             (FACTORS, (!factors.is_empty()).then(|| factors.join(","))),
+            (DISK_CHECKS, disk_checks::format(self.current_disk_checks())),
             (PAUSED, self.paused.clone().filter(|_| !self.is_idle())),
             (THROTTLE, self.throttle.filter(|_| !self.is_idle()).map(|rate| rate.to_string())),
         ];

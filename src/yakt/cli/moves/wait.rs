@@ -72,12 +72,7 @@ async fn next_report(
     controllers: &BootstrapControllers,
     limit: &TimeLimit,
 ) -> anyhow::Result<MovesReport> {
-    let request = MovesRequest {
-        action: MovesAction::Show,
-        throttle: None,
-        is_dry_run: false,
-        is_command: true,
-    };
+    let request = MovesRequest::new(MovesAction::Show);
     let mut failures = 0;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;

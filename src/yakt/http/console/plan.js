@@ -45,5 +45,6 @@ function Report({ report, command }) {
       <${Table} label="Brokers" columns=${BROKERS.filter((it) => it.label !== "Decommission")} rows=${report.brokers} keyOf=${(/** @type {any} */ it) => it.id} />`
     }
     <${PlannedMoves} report=${report} isRunning=${false} />
-    ${report.partitions_left > 0 && html`<h2>How to start it</h2><pre>${command} --yes</pre>`}`;
+    ${report.has_unknown_disks && html`<p class="band attention">The free space of the destinations is unknown. Check it before you start, because a full disk stops its broker.</p>`}
+    ${report.partitions_left > 0 && html`<h2>How to start it</h2><pre>${command}${report.has_unknown_disks && " --allow-unknown-disks"} --yes</pre>`}`;
 }

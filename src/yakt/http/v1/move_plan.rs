@@ -43,6 +43,6 @@ pub(crate) async fn get_move_plan(
             return Err(HttpError::bad_request("decommission must be the id of a broker."));
         }
     };
-    let request = MovesRequest { action, throttle: None, is_dry_run: true, is_command: false };
+    let request = MovesRequest { is_dry_run: true, is_command: false, ..MovesRequest::new(action) };
     send_to_leader(&context, &client, request).await
 }

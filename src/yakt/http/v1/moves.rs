@@ -24,12 +24,19 @@ use yakt_core::moves::report::{MovesReport, parse_throttle};
 /// The permissions of all changes.
 pub(crate) const PERMISSIONS: &str = "Alter and AlterConfigs on the cluster";
 
-/// The parameter of the throttle.
-pub(crate) const THROTTLE: &[Parameter] = &[Parameter {
-    name: "throttle",
-    description: "Bytes per second that each broker may send and receive for moves, such as 80000000 or 80MB.",
-    kind: ParameterKind::Text,
-}];
+/// The parameters of all routes that begin or change an operation.
+pub(crate) const LIMITS: &[Parameter] = &[
+    Parameter {
+        name: "throttle",
+        description: "Bytes per second that each broker may send and receive for moves, such as 80000000 or 80MB.",
+        kind: ParameterKind::Text,
+    },
+    Parameter {
+        name: "allow_unknown_disks",
+        description: "true: copy also to brokers whose free space is unknown. A full disk stops its broker.",
+        kind: ParameterKind::Flag,
+    },
+];
 
 /// The parameters of a decommission.
 pub(crate) const DECOMMISSION: &[Parameter] = &[
@@ -111,6 +118,7 @@ pub(crate) struct MovesQuery {
     throttle: Option<String>,
     to: Option<i32>,
     allow_fewer_racks: Option<bool>,
+    allow_unknown_disks: Option<bool>,
     force: Option<bool>,
     topics: Option<String>,
     topic: Option<String>,
@@ -129,11 +137,18 @@ impl MovesQuery {
             action,
             MovesAction::ChangeReplicationFactor { .. } | MovesAction::CancelReplicationFactor(_)
         );
+        let is_cancellation = matches!(
+            action,
+            MovesAction::CancelDecommission(_)
+                | MovesAction::CancelRebalance
+                | MovesAction::CancelReplicationFactor(_)
+        );
         let misplaced_parameters = [
             ("exclude", self.exclude.is_some() && !is_limited),
             ("leaders_only", self.leaders_only.is_some() && !is_limited),
             ("factor", self.factor.is_some() && !is_factor),
             ("topic", self.topic.is_some() && !is_factor),
+            ("allow_unknown_disks", self.allow_unknown_disks.is_some() && is_cancellation),
             ("to", self.to.is_some() && is_factor),
             ("paused", self.paused.is_some() && is_factor),
         ];
@@ -180,12 +195,7 @@ pub(crate) async fn get_moves(
     State(context): State<Arc<HttpContext>>,
     Extension(client): Client,
 ) -> MovesReply {
-    let request = MovesRequest {
-        action: MovesAction::Show,
-        throttle: None,
-        is_dry_run: false,
-        is_command: false,
-    };
+    let request = MovesRequest { is_command: false, ..MovesRequest::new(MovesAction::Show) };
     send_to_leader(&context, &client, request).await
 }
 
@@ -196,11 +206,15 @@ pub(crate) async fn change_moves(
     uri: Uri,
     _: EmptyBody,
 ) -> MovesReply {
-    let action = |query: &MovesQuery| match (query.paused, &query.throttle) {
-        (Some(true), _) => Ok(MovesAction::Pause),
-        (Some(false), _) => Ok(MovesAction::Resume),
-        (None, Some(_)) => Ok(MovesAction::Show),
-        (None, None) => Err(HttpError::bad_request("The query must have paused or throttle.")),
+    let action = |query: &MovesQuery| match query.paused {
+        Some(true) => Ok(MovesAction::Pause),
+        Some(false) => Ok(MovesAction::Resume),
+        None if query.throttle.is_some() || query.allow_unknown_disks == Some(true) => {
+            Ok(MovesAction::Show)
+        }
+        None => Err(HttpError::bad_request(
+            "The query must have paused, throttle or allow_unknown_disks=true.",
+        )),
     };
     submit_moves_action(&context, &client, &uri, action).await
 }
@@ -293,7 +307,13 @@ async fn submit_moves_action(
     let throttle = query.throttle.as_deref().map(parse_throttle).transpose();
     let throttle =
         throttle.map_err(|reason| HttpError::bad_request(format!("throttle: {reason}.")))?;
-    let request = MovesRequest { action: action(&query)?, throttle, is_dry_run, is_command: false };
+    let request = MovesRequest {
+        action: action(&query)?,
+        throttle,
+        allows_unknown_disks: query.allow_unknown_disks.unwrap_or(false),
+        is_dry_run,
+        is_command: false,
+    };
     query.check_parameter_names(&request.action)?;
     send_to_leader(context, client, request).await
 }

@@ -21,8 +21,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 impl Cluster {
     pub(crate) async fn decommission(&self, broker: Host) {
         world::note("OPERATOR", format_args!("decommissions {broker}"));
-        let (id, path) =
-            (BrokerId(broker.id()), format!("/v1/brokers/{}/decommission?force=true", broker.0));
+        let (id, path) = (
+            BrokerId(broker.id()),
+            format!("/v1/brokers/{}/decommission?force=true&allow_unknown_disks=true", broker.0),
+        );
         while self.leader_image().is_none_or(|image| MoveIntent::of(&image).is_idle()) {
             let response = self.send_http(self.last_leader(), Method::POST, &path).await;
             if response.is_some_and(|(status, _)| status.is_success()) {
