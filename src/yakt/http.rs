@@ -314,13 +314,13 @@ fn all_routes() -> Vec<Route> {
         Route::post("/v1/moves", Each(v1::moves::PERMISSIONS), post(v1::moves::change_moves))
             .with_description("Pauses or resumes the moves, or changes their throttle.")
             .with_parameters(v1::moves::PAUSE)
-            .with_parameters(v1::moves::THROTTLE)
+            .with_parameters(v1::moves::LIMITS)
             .with_query::<v1::dry_run::DryRun>()
             .with_response_type::<MovesReport>(),
         Route::post("/v1/brokers/{id}/decommission", Each(v1::moves::PERMISSIONS), post(v1::moves::change_decommission))
             .with_description("Begins to empty a broker, or several with commas between their ids; 409 if some replicas cannot move.")
             .with_parameters(v1::moves::DECOMMISSION)
-            .with_parameters(v1::moves::THROTTLE)
+            .with_parameters(v1::moves::LIMITS)
             .with_query::<v1::dry_run::DryRun>()
             .with_response_type::<MovesReport>(),
         Route::delete("/v1/brokers/{id}/decommission", Each(v1::moves::PERMISSIONS), delete(v1::moves::change_decommission))
@@ -330,7 +330,7 @@ fn all_routes() -> Vec<Route> {
         Route::post("/v1/rebalance", Each(v1::moves::PERMISSIONS), post(v1::moves::change_rebalance))
             .with_description("Begins to spread replicas, bytes and leaders evenly over brokers and racks.")
             .with_parameters(v1::moves::REBALANCE)
-            .with_parameters(v1::moves::THROTTLE)
+            .with_parameters(v1::moves::LIMITS)
             .with_query::<v1::dry_run::DryRun>()
             .with_response_type::<MovesReport>(),
         Route::delete("/v1/rebalance", Each(v1::moves::PERMISSIONS), delete(v1::moves::change_rebalance))
@@ -341,7 +341,7 @@ fn all_routes() -> Vec<Route> {
             .with_description("Begins to add or remove replicas of topics; 409 if some partitions cannot get the factor.")
             .with_parameters(v1::moves::FACTOR_TOPICS)
             .with_parameters(v1::moves::REPLICATION_FACTOR)
-            .with_parameters(v1::moves::THROTTLE)
+            .with_parameters(v1::moves::LIMITS)
             .with_query::<v1::dry_run::DryRun>()
             .with_response_type::<MovesReport>(),
         Route::delete("/v1/replication-factor", Each(v1::moves::PERMISSIONS), delete(v1::moves::change_replication_factor))
@@ -519,7 +519,8 @@ impl RouterShared {
 /// inner layers at each layer of each request.
 fn shared_extensions(context: &HttpContext) -> Extensions {
     let mut extensions = Extensions::new();
-    extensions.insert(crate::client::broker_files::BrokerFileCache::new(&context.settings));
+    let connector = context.broker_connector.clone();
+    extensions.insert(crate::client::broker_files::BrokerFileCache::with_connector(connector));
     extensions.insert(auth::reader_rights::RightsCache::new(context));
     extensions.insert(size_measurement::SizeCache::new(context));
     extensions.insert(history::watch_stream::SharedLogReader::default());
