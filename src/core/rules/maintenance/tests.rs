@@ -257,7 +257,7 @@ fn rebalance_gives_demoted_broker_no_leadership() {
         demote_brokers(TestCluster::new().with_brokers(3).with_topic("a", &replicas), &[1]);
     run_leader_transfer(&mut cluster);
     let action = MovesAction::Rebalance(Vec::new());
-    let request = MovesRequest { action, throttle: None, is_dry_run: false, is_command: true };
+    let request = MovesRequest::new(action);
     let decision = YaktRequest::Moves(request).decide(&cluster.decision_context(0)).unwrap();
     cluster.apply_decision(decision);
     let mut scheduler = MoveScheduler::default();
