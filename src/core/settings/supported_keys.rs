@@ -350,11 +350,11 @@ pub static TABLE: &[SupportedKey] = &[
     SupportedKey::number_key("yakt.moves.broker.timeout.ms", 1_000..=LONG_MAX, |settings, value| settings.yakt_moves_broker_timeout_ms = value,
         "how long moves wait for a broker that is down, before they are planned without it; how long the id of a decommissioned broker stays reserved"),
     SupportedKey::flag_key("yakt.moves.sizes", |settings, value| settings.yakt_moves_sizes = value,
-        "ask brokers for the sizes of replicas and for free space, for their configuration files, and for the logs of offline partitions; false: send none of these requests, and balance by count"),
+        "ask brokers for the sizes of replicas and for free space, for their configuration files, and for the logs of offline partitions; false: send none of these requests, so that moves cannot check free space"),
     SupportedKey::text_key("yakt.moves.client.config", |settings, value| {
         settings.yakt_moves_client_config = (!value.is_empty()).then(|| PathBuf::from(value));
         Ok(())
-    }, "client properties file with the security settings for these requests, in the format of Kafka's admin clients; unset: PLAINTEXT"),
+    }, "client properties file with the security settings for these requests, in the format of Kafka's admin clients; unset: a PLAINTEXT listener, else the controller's own SCRAM login or certificate"),
     SupportedKey::text_key("yakt.moves.listener.name", |settings, value| {
         settings.yakt_moves_listener_name = (!value.is_empty()).then(|| value.to_owned());
         Ok(())
