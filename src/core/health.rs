@@ -128,7 +128,7 @@ impl HealthAssessment {
         let count = self.problems.iter().find(|problem| problem.name == name).map(|it| it.count);
         let is_unknown = name == ProblemKind::UnderMinIsrPartitions.name()
             && self.typed_notes.iter().any(|note| note.kind == NoteKind::UnknownMinIsr);
-        count.or((!is_unknown).then_some(0))
+        count.or_else(|| (!is_unknown).then_some(0))
     }
 
     /// Removes the names of topics that this caller may not describe. The counts remain.

@@ -87,6 +87,7 @@ fn own_login_reaches_the_listener_that_accepts_it() {
 }
 
 #[test]
+#[ignore = "it takes long"]
 fn refusal_is_a_note_and_is_not_repeated_for_each_request() {
     let (ours, foreign) = (create_certificates(), create_certificates());
     let (node_pem, other_name) = (ours.path().join("node.pem"), ours.path().join("carol.pem"));

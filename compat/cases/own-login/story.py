@@ -8,6 +8,7 @@ import os
 
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
+
 from harness import clients, ports
 from harness.certificates import Authority
 from harness.progress import say, until

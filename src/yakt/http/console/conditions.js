@@ -54,7 +54,8 @@ export function ConditionChips({ counted, isShort = false, hasUnknownMinimum = f
   const counts = Object.fromEntries(names.map((name) => [name, counted.counts[name] ?? 0]));
   const lacksReplicas = counts.under_replicated > 0 || counts.reassigning > 0;
   // These filters also find partitions whose minimum is unknown, so they have no count.
-  const open = counts.unknown_min_isr > 0 ? ["at_min_isr", "no_spare_replica", ...(lacksReplicas ? ["under_min_isr"] : [])] : [];
+  const open =
+    counts.unknown_min_isr > 0 ? ["at_min_isr", "no_spare_replica", ...(lacksReplicas ? ["under_min_isr"] : [])] : [];
   const choices = FILTERS.filter(([name]) => !isShort || name === "" || name === chosen || counts[name] > 0);
   for (const name of open) delete counts[name];
   return html`
