@@ -22,6 +22,7 @@ use crate::feed::snapshot_file::SnapshotId;
 use crate::security::ConnectionSecurity;
 use yakt_core::base::ids::{BrokerId, Epoch, METADATA_TOPIC, METADATA_TOPIC_ID, NO_BROKER, Offset};
 use yakt_core::records::batch::{Batch, CutTail};
+use yakt_core::rules::access::omitted_authorizer;
 
 /// Requested size of a response; a longer batch comes whole.
 const FETCH_BYTES: i32 = 8 * 1024 * 1024;
@@ -121,6 +122,12 @@ impl LeaderConnection {
 pub(crate) async fn fetch_cluster_id(controller: &mut ControllerConnection) -> Result<String> {
     let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
     let cluster = controller.send(&request, 1).await?;
+    // No permission would help at a controller whose authorizer is omitted.
+    if let Some(reason) =
+        cluster.error_message.filter(|text| text.contains(omitted_authorizer::CAUSE))
+    {
+        bail!("{}", reason.trim_end_matches('.'));
+    }
     check_error_code(cluster.error_code).context("it did not return its cluster id")?;
     Ok(cluster.cluster_id.to_string())
 }
