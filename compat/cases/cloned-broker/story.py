@@ -102,12 +102,20 @@ def start_behind_nat(cluster: StockCluster, release: str) -> None:
     cluster.start_controller_processes()
 
 
-def create_at_once(cluster: StockCluster, prefix: str, count: int) -> tuple[int, float]:
-    """The number of created topics, and the seconds until the last response."""
+def validate_topic(connection: frames.Connection, name: str) -> int:
+    """The broker forwards this request like a write, and no disk adds to its time."""
+    topic = frames.text(name) + struct.pack(">ih", 1, 1) + frames.array([]) + frames.array([]) + frames.TAGS
+    answer = connection.call(frames.CREATE_TOPICS, 7, frames.array([topic]) + struct.pack(">i?", 30_000, True) + frames.TAGS)
+    answer.take("i"), answer.varint(), answer.text()
+    return answer.take("16xh")
+
+
+def forward_at_once(cluster: StockCluster, prefix: str, count: int) -> tuple[int, float]:
+    """The number of successful requests, and the seconds until the last response."""
     connections = [frames.Connection(cluster.at_brokers) for _ in range(count)]
     began = time.monotonic()
     with ThreadPoolExecutor(count) as pool:
-        errors = list(pool.map(lambda it: topic_requests.create(it[1], f"{prefix}-{it[0]}", 1, 1), enumerate(connections)))
+        errors = list(pool.map(validate_topic, connections, (f"{prefix}-{number}" for number in range(count))))
     return errors.count(0), time.monotonic() - began
 
 
@@ -127,9 +135,9 @@ def real_broker_is_admitted(name: str, version: str | None) -> None:
         for count in (1, CONCURRENT_REQUESTS):
             results = []
             for turn in range(5):
-                results.append([create_at_once(cluster, f"{kind}-{count}-{turn}", count) for kind in ("new", "open")])
+                results.append([forward_at_once(cluster, f"{kind}-{count}-{turn}", count) for kind in ("new", "open")])
                 fail_over(cluster)
-            say(f"Kafka {name}: of {count} at once, {[new[0] for new, _ in results]} are created on a new connection")
+            say(f"Kafka {name}: of {count} at once, {[new[0] for new, _ in results]} succeed on a new connection")
             new_ms, open_ms = (1_000 * statistics.median(it[1] for it in column) for column in zip(*results, strict=True))
             note(f"Kafka {name}, {count} at once: {new_ms:.0f} ms on a new connection, {open_ms:.0f} ms on an open one")
         cluster.check_brokers()
