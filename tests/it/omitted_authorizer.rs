@@ -108,6 +108,9 @@ fn node_serves_brokers_and_the_status_and_nothing_else() {
     let (status, output) = run(root, &format!("status {address}"));
     assert!(status == 2 && output.contains("authorizer.class.name is missing"), "{output}");
     assert!(output.contains("in 1 topic") && !output.contains("orders"), "{output}");
+    let (status, output) = run(root, &format!("can-stop 1 {address}"));
+    assert!(status == 2 && output.contains("1 partition would be offline"), "{output}");
+    assert!(!output.contains("orders"), "{output}");
     let (status, output) = run(root, "doctor node.properties");
     assert!(status != 0 && output.contains(CAUSE), "{output}");
     let remedy = wait_for_remedy(&node, "correct_setting", &[3000]);

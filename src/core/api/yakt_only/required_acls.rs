@@ -48,7 +48,12 @@ impl PolicyRequest {
 
 impl MaintenanceRequest {
     pub fn required_acls(&self) -> ClusterPermissions {
-        if self.is_read() { DESCRIBE_CLUSTER } else { CHANGE_DEMOTIONS }
+        // The check belongs to the status: the restart that adds an omitted authorizer needs it.
+        if self.is_read() {
+            &[(ApiKey::DescribeQuorum, AclOperation::Describe)]
+        } else {
+            CHANGE_DEMOTIONS
+        }
     }
 }
 
