@@ -107,7 +107,7 @@ enum Command {
     /// Show whether brokers or controllers can be stopped now.
     ///
     /// They cannot if a partition would be offline or below min.insync.replicas, or if the quorum would lose its majority.
-    /// A partition with one replica only causes a warning, as does anything else that tolerates no stop at all.
+    /// That includes topics with one replica, unless --accept-outage names them.
     /// Exit status: 0 yes, 2 no, 1 no answer.
     CanStop(maintenance::CanStopArgs),
     /// Move leadership off brokers without moving data, and keep it off until --cancel.

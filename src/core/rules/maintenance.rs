@@ -20,6 +20,7 @@ pub mod demotions;
 pub mod leader_transfer;
 pub mod min_isr_lookup;
 mod permanent_obstacles;
+mod counted_partitions;
 pub mod protected_replicas;
 pub mod stop_check;
 mod stop_effect;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use super::counted_partitions::CountedPartitions;
 use super::min_isr_lookup::MinIsrLookup;
 use super::stop_effect::StoppedBrokers;
 use crate::base::ids::{BrokerId, QuorumView};
@@ -10,49 +11,19 @@ use crate::image::PartitionView;
 use crate::rules::stored_state::move_intent::MoveIntent;
 use crate::rules::topics::reassignment::target_replicas;
 
-/// Most topics that a reason names.
-pub(super) const NAMED_TOPICS_MAX: usize = 100;
-
-/// The partitions that have too few replicas on the brokers that keep running.
-#[derive(Default)]
-pub(super) struct PermanentShortfalls {
-    count: usize,
-    /// The first of their topics that the caller may describe.
-    topics: BTreeSet<String>,
-    has_unnamed_topics: bool,
-}
-
-impl PermanentShortfalls {
-    /// Counts a partition of this topic.
-    pub(super) fn add(&mut self, topic: &str, is_visible: bool) {
-        self.count += 1;
-        if !is_visible {
-            self.has_unnamed_topics = true;
-        } else if !self.topics.contains(topic) {
-            self.topics.insert(topic.to_owned());
-        }
-        if self.topics.len() > NAMED_TOPICS_MAX {
-            self.topics.pop_last();
-            self.has_unnamed_topics = true;
-        }
-    }
-
-    /// The reason with its remedies, if there is such a partition.
-    pub(super) fn reason(self) -> Option<String> {
-        let names = Vec::from_iter(self.topics).join(",");
-        let names = match (names.is_empty(), self.has_unnamed_topics) {
-            (true, _) => "of their topics, which needs Describe on them".to_owned(),
-            (false, true) => format!("with `--accept-outage {names}`. There are further topics"),
-            (false, false) => format!("with `--accept-outage {names}`"),
-        };
-        (self.count > 0).then(|| {
-            format!(
-                "Waiting does not help, because other brokers have too few replicas of {}. Add or move replicas, or \
-                 accept the outage {names}",
-                count_text(self.count, "partition")
-            )
-        })
-    }
+/// The reason with its remedies, if partitions have too few replicas on the brokers that keep running.
+pub(super) fn shortfalls_reason(partitions: &CountedPartitions) -> Option<String> {
+    let names = match partitions.topics_text() {
+        Some((names, suffix)) => format!("with `--accept-outage {names}`{suffix}"),
+        None => "of their topics, which needs Describe on them".to_owned(),
+    };
+    (partitions.count > 0).then(|| {
+        format!(
+            "Waiting does not help, because other brokers have too few replicas of {}. Add or move replicas, or \
+             accept the outage {names}",
+            count_text(partitions.count, "partition")
+        )
+    })
 }
 
 /// Whether a partition that the stop affects now is affected at any later time too. That is unknown while a requested move

@@ -12,8 +12,9 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::broker_reliability::{BrokerDoubt, BrokerDoubts};
+use super::counted_partitions::CountedPartitions;
 use super::min_isr_lookup::{MIN_ISR_REMEDY, MinIsrLookup};
-use super::permanent_obstacles::{PermanentShortfalls, is_shortfall_permanent, voters_reason};
+use super::permanent_obstacles::{is_shortfall_permanent, shortfalls_reason, voters_reason};
 use super::stop_effect::{PartitionOutcome, StoppedBrokers};
 use crate::base::ids::{ApiKey, BrokerId, Millis, QuorumView, Voter};
 use crate::base::text::phrases::count_text;
@@ -113,13 +114,16 @@ struct StopImpact {
     possibly_blocking: UndecidedPartitions,
     /// Those that it can only make unavoidable.
     possibly_unavoidable: UndecidedPartitions,
-    permanent_shortfalls: PermanentShortfalls,
+    /// The partitions that have too few replicas on the brokers that keep running.
+    permanent_shortfalls: CountedPartitions,
+    /// The partitions of accepted topics that the stop puts at the risk of a loss.
+    endangered_count: usize,
 }
 
 /// Partitions whose minimum is unknown.
 #[derive(Default)]
 struct UndecidedPartitions {
-    count: usize,
+    partitions: CountedPartitions,
     /// The first broker that has not reported its file.
     unknown_broker: Option<BrokerId>,
 }
@@ -165,6 +169,7 @@ impl StopCheck<'_> {
             possibly_blocking,
             possibly_unavoidable,
             permanent_shortfalls,
+            endangered_count,
         } = self.stop_impact(view, &brokers, doubts);
         let mut report = StopReport {
             brokers: raw_ids(&brokers),
@@ -172,10 +177,10 @@ impl StopCheck<'_> {
             blocking_count: blocking_partitions.offline_count
                 + blocking_partitions.under_min_isr_count
                 + blocking_partitions.leaderless_count
-                + possibly_blocking.count,
+                + possibly_blocking.partitions.count,
             unavoidable_count: unavoidable.offline_count
                 + unavoidable.under_min_isr_count
-                + possibly_unavoidable.count,
+                + possibly_unavoidable.partitions.count,
             ..StopReport::default()
         };
         for id in self.demoted_brokers.iter().filter(|id| self.nodes.contains(*id)) {
@@ -196,6 +201,12 @@ impl StopCheck<'_> {
             format!(
                 "The election of {} without a running leader can need the replicas that would stop",
                 partitions_text(leaderless_count)
+            )
+        }));
+        report.reasons.extend((endangered_count > 0).then(|| {
+            format!(
+                "The accepted outage does not cover {}: a replica that would stop may have records that the others lack",
+                partitions_text(endangered_count)
             )
         }));
         report.reasons.extend(possibly_blocking.message(view));
@@ -223,7 +234,7 @@ impl StopCheck<'_> {
         }
         report.partitions.truncate(AFFECTED_LISTED_MAX);
         let permanent_reasons =
-            [permanent_shortfalls.reason(), voters_reason(view.quorum, self.nodes)];
+            [shortfalls_reason(&permanent_shortfalls), voters_reason(view.quorum, self.nodes)];
         (report, permanent_reasons.into_iter().flatten().collect())
     }
 
@@ -286,7 +297,14 @@ impl StopCheck<'_> {
         let (min_isrs, intent) = (MinIsrLookup::of(view), MoveIntent::of(view.image));
         let authorizer = RequestAuthorizer::of(view, ApiKey::Metadata);
         // The partitions of a topic mostly follow each other.
-        let mut last_topic: Option<(&str, bool)> = None;
+        let mut last_topic = None;
+        let mut is_visible = |partition: PartitionView<'_>| {
+            let topic = partition.topic();
+            last_topic.take_if(|(id, _)| *id != topic.id());
+            let may_describe =
+                || authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic.name()));
+            last_topic.get_or_insert_with(|| (topic.id(), may_describe())).1
+        };
         let mut impact = StopImpact::default();
         let has_unknown_default = min_isrs.has_unknown_default();
         for partition in partitions_with_replica(view.image, brokers) {
@@ -295,12 +313,12 @@ impl StopCheck<'_> {
                 && let Some(shortfall) =
                     stopped_brokers.possible_effect_on(partition, &min_isrs, outcome.as_ref())
             {
-                let partitions = match shortfall.is_blocking {
+                let undecided = match shortfall.is_blocking {
                     true => &mut impact.possibly_blocking,
                     false => &mut impact.possibly_unavoidable,
                 };
-                partitions.count += 1;
-                partitions.unknown_broker.get_or_insert(shortfall.unknown_broker);
+                undecided.partitions.add(partition.topic_name(), is_visible(partition));
+                undecided.unknown_broker.get_or_insert(shortfall.unknown_broker);
                 continue;
             }
             let shortfall = match outcome {
@@ -317,6 +335,8 @@ impl StopCheck<'_> {
             impact.assumed_stopped_brokers.extend(shortfall.isr.iter().filter(is_assumed_stopped));
             let affected_partitions = if shortfall.is_blocking {
                 impact.reassigning_count += usize::from(shortfall.is_after_reassignment);
+                impact.endangered_count +=
+                    usize::from(stopped_brokers.accepts_outage_of(partition));
                 &mut impact.blocking_partitions
             } else {
                 &mut impact.unavoidable_partitions
@@ -327,14 +347,11 @@ impl StopCheck<'_> {
                 StopEffect::UnderMinIsr => affected_partitions.under_min_isr_count += 1,
             }
             let topic = partition.topic_name();
-            last_topic.take_if(|(name, _)| *name != topic);
-            let visibility =
-                || (topic, authorizer.may_also(AclOperation::Describe, AclResource::Topic(topic)));
             if is_shortfall_permanent(partition, &stopped_brokers, &min_isrs, &intent) {
-                impact.permanent_shortfalls.add(topic, last_topic.get_or_insert_with(visibility).1);
+                impact.permanent_shortfalls.add(topic, is_visible(partition));
             }
             if affected_partitions.listed_partitions.len() < AFFECTED_LISTED_MAX
-                && last_topic.get_or_insert_with(visibility).1
+                && is_visible(partition)
             {
                 affected_partitions.listed_partitions.push(AffectedPartition {
                     topic: topic.to_owned(),
@@ -373,10 +390,13 @@ impl UndecidedPartitions {
             true => "Give `yakt` the properties file of a broker instead of addresses",
             false => "Correct the cause that `yakt doctor` shows on the active controller",
         };
+        let topics = self.partitions.topics_text();
+        let topics =
+            topics.map_or_default(|(names, suffix)| format!("That concerns {names}{suffix}. "));
         Some(format!(
             "{} may be below min.insync.replicas, which is unknown because broker {} has not reported its file. \
-             {alternative}, or {MIN_ISR_REMEDY}",
-            partitions_text(self.count),
+             {topics}{alternative}, or {MIN_ISR_REMEDY}",
+            partitions_text(self.partitions.count),
             broker.0
         ))
     }

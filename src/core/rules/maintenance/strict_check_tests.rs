@@ -3,8 +3,8 @@
 use kafka_protocol::error::ResponseError;
 
 use super::broker_reliability::RequestMark;
+use super::counted_partitions::NAMED_TOPICS_MAX;
 use super::doubts_for_stop;
-use super::permanent_obstacles::NAMED_TOPICS_MAX;
 use super::stop_check::StopReport;
 use super::tests::reassign;
 use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest};
@@ -107,14 +107,17 @@ fn conditional_demotion_needs_the_outage_to_be_accepted() {
 #[test]
 fn accepted_outage_is_no_accepted_loss() {
     let all = ["one", "two", "three"];
-    for (topic, isr, leader, elr, nodes) in [
-        ("two", &[1][..], 1, &[2][..], &[1][..]),
-        ("two", &[1], 1, &[2], &[1, 2]),
-        ("three", &[1], 1, &[2, 3], &[1]),
-        ("three", &[], -1, &[3], &[1]),
+    let uncovered = "The accepted outage does not cover 1 partition";
+    for (topic, isr, leader, elr, nodes, reason) in [
+        ("two", &[1][..], 1, &[2][..], &[1][..], uncovered),
+        ("two", &[1], 1, &[2], &[1, 2], uncovered),
+        ("three", &[1], 1, &[2, 3], &[1], "An eligible leader replica that is out of sync"),
+        ("three", &[], -1, &[3], &[1], uncovered),
     ] {
         let cluster = cluster().with_partition_state(topic, 0, isr, leader, elr);
         assert_eq!(answer(&cluster, nodes, &all), NotNow, "{topic} {isr:?} {nodes:?}");
+        let reasons = check(&cluster, nodes, &all).unwrap().reasons;
+        assert!(reasons.iter().any(|it| it.starts_with(reason)), "{reasons:?}");
     }
     let mut cluster = cluster();
     cluster.advance_clocks(4_501);

@@ -59,7 +59,8 @@ fn answer_is_no_if_it_depends_on_an_unknown_file() {
         reason.as_ref().is_some_and(|text| {
             text.starts_with(
                 "1 partition may be below min.insync.replicas, which is unknown because broker 1",
-            ) && text.contains("--entity-default --add-config min.insync.replicas=")
+            ) && text.contains("That concerns a. ")
+                && text.contains("--entity-default --add-config min.insync.replicas=")
         })
     };
     assert!(refusals(&mut cluster(true)).iter().all(is_explained));
