@@ -61,10 +61,7 @@ fn unknown_minimum_is_never_reported_as_fine() {
     assert!(status.contains("may be below min.insync.replicas"), "{status}");
     assert_eq!(totals("under_min_isr"), [1, 1]);
     let table = node.http_get("/v1/partitions?state=under_min_isr&format=csv");
-    assert!(
-        table.contains("orders,0,1,1 2,1,,,under_replicated at_min_isr unknown_min_isr"),
-        "{table}"
-    );
+    assert!(table.contains("orders,0,1,1 2,1,,,under_replicated unknown_min_isr"), "{table}");
     wait_until(|| !node.http_get("/metrics").contains(METRIC));
 
     for (value, count) in [("2", 1), ("1", 0)] {

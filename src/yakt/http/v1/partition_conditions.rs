@@ -87,7 +87,7 @@ impl PartitionCondition {
         let min_isr = LazyCell::new(|| context.min_isrs.of_partition(partition));
         let can_hold = || match self {
             Self::UnderMinIsr => partition.isr_count() < partition.replica_count(),
-            Self::AtMinIsr => partition.isr_count() > min_isr.at_least,
+            Self::AtMinIsr => partition.isr_count() >= min_isr.at_least,
             Self::NoSpareReplica => true,
             _ => false,
         };
@@ -110,7 +110,10 @@ impl PartitionCondition {
             Self::UnderReplicated => partition.is_under_replicated(),
             Self::Reassigning => partition.is_reassigning(),
             Self::OneRack => context.racks.is_single_rack(partition),
-            Self::AtMinIsr => partition.isr_count() == min_isr().at_least,
+            Self::AtMinIsr => {
+                let min_isr = min_isr();
+                partition.isr_count() == min_isr.at_least && min_isr.unknown_leader.is_none()
+            }
             Self::NotPreferred => partition.leader() != partition.preferred_leader(),
             Self::UncleanElection => {
                 let elected = &context.uncleanly_elected;
