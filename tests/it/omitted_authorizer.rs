@@ -89,7 +89,14 @@ fn node_serves_brokers_and_the_status_and_nothing_else() {
         assert!(response.starts_with("HTTP/1.1 503") && response.contains(CAUSE), "{response}");
     }
     let address = node.kafka_address().to_owned();
-    for command in ["demote 1 --yes", "policy --protect orders", "hand-back --to 4001", "dump"] {
+    for command in [
+        "demote 1 --yes",
+        "policy --protect orders",
+        "hand-back --to 4001",
+        "can-stop 1 --accept-outage orders",
+        "backup -o copy",
+        "dump",
+    ] {
         let (status, output) = run(root, &format!("{command} {address}"));
         assert!(status == 1 && !output.contains("User:shop"), "{command}: {output}");
         assert!(output.contains("authorizer.class.name"), "{command}: {output}");

@@ -261,7 +261,8 @@ pub(super) fn check_error_code(code: i16) -> Result<()> {
         None => Ok(()),
         Some(error @ ResponseError::ClusterAuthorizationFailed) => bail!(
             "{error:?} ({code}): this user lacks a permission on the cluster; reading the metadata log needs \
-             ClusterAction and Describe, and the cluster id needs Alter"
+             ClusterAction and Describe, and the cluster id needs Alter. A controller whose file lacks \
+             authorizer.class.name grants none while ACLs exist"
         ),
         Some(error @ ResponseError::MismatchedEndpointType) => {
             bail!("{error:?} ({code}): this is the listener of a broker; name that of a controller")

@@ -14,6 +14,7 @@ use crate::base::refusal::{self, Refusal, invalid_request};
 use crate::image::Image;
 use crate::records::Record;
 use crate::rules::access::authorize::{AclOperation, AclResource, RequestAuthorizer};
+use crate::rules::access::omitted_authorizer;
 use crate::rules::maintenance::broker_reliability::{BrokerDoubts, RequestMark};
 use crate::rules::maintenance::demotion_report::DemotionReport;
 use crate::rules::maintenance::demotions::{DemotionState, Demotions};
@@ -213,6 +214,7 @@ impl MaintenanceRequest {
         for name in &self.accepted_topics {
             check_topic_name(name)?;
             if !authorizer.may(AclOperation::Describe, AclResource::Topic(name)) {
+                omitted_authorizer::check_caller(view)?;
                 let text =
                     format!("To accept the outage of topic {name}, you need Describe on it.");
                 return Err(Refusal::new(ResponseError::TopicAuthorizationFailed, text));
