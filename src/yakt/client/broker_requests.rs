@@ -1,15 +1,20 @@
 //! Requests to brokers whose responses are checked: for their form, and for who has sent them.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::DescribeConfigsRequest;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
+use kafka_protocol::messages::{DescribeConfigsRequest, FetchRequest};
 use kafka_protocol::protocol::{Decodable, Request};
 
 use super::kafka_client::KafkaClient;
-use yakt_core::api::message_schemas::{CONFIGS_RESPONSE, MessageSchema, check_response};
-use yakt_core::base::ids::{BrokerId, ConfigKind};
+use yakt_core::api::message_schemas::{
+    CONFIGS_RESPONSE, FETCH_RESPONSE, MessageSchema, check_response,
+};
+use yakt_core::base::ids::{BrokerId, ConfigKind, TopicId};
 
 const DESCRIBE_CONFIGS_VERSION: i16 = 4;
 /// The queries for logs, and their check in `yakt doctor`, use this version and the next three values.
@@ -74,4 +79,20 @@ pub(super) fn decode_checked<R: Decodable>(
         check_response(schema, version, &body).context("its response is invalid")?;
     ensure!(decoded_bytes <= decoded_bytes_max, "its response is too large");
     R::decode(&mut body, version)
+}
+
+/// The error code of a Fetch for one partition of each topic. No response has records, since the offset is beyond every log.
+pub(crate) async fn try_fetch(
+    client: &mut KafkaClient,
+    partitions: Vec<(TopicId, i32)>,
+) -> Result<BTreeMap<TopicId, i16>> {
+    let topics = partitions.into_iter().map(|(topic_id, index)| {
+        let partition = FetchPartition::default().with_partition(index).with_fetch_offset(i64::MAX);
+        FetchTopic::default().with_topic_id(topic_id).with_partitions(vec![partition])
+    });
+    let request = FetchRequest::default().with_max_bytes(1).with_topics(topics.collect());
+    let fetch = send_checked(client, &FETCH_RESPONSE, FETCH_VERSION, &request).await?;
+    ensure!(fetch.error_code == 0, "Fetch failed with error code {}", fetch.error_code);
+    let topics = fetch.responses.iter();
+    Ok(topics.filter_map(|it| Some((it.topic_id, it.partitions.first()?.error_code))).collect())
 }

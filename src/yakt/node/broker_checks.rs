@@ -21,16 +21,17 @@ use tokio::time::{Instant, sleep, timeout};
 use super::broker_listener_check::{FileFindings, QuorumKeys, check_running_brokers};
 use super::ineffective_settings::{Observations, report};
 use crate::client::broker_client::BrokerConnector;
-use crate::client::broker_requests::send_checked;
+use crate::client::broker_requests::{send_checked, try_fetch};
+use crate::client::kafka_client::KafkaClient;
 use crate::client::login_backoff::RefusedOwnLogin;
 use crate::http::HttpContext;
 use crate::security::{ConnectionSecurity, HandshakeRejection};
 use yakt_core::api::message_schemas::CONFIGS_RESPONSE;
-use yakt_core::base::ids::{BrokerEpoch, BrokerId, ConfigKind, Voter};
+use yakt_core::base::ids::{BrokerEpoch, BrokerId, ConfigKind, TopicId, Voter};
 use yakt_core::base::locks::lock;
 use yakt_core::base::text::escaping::escape_line;
 use yakt_core::base::text::phrases::nodes_text;
-use yakt_core::image::{BrokerRegistration, Image};
+use yakt_core::image::{BrokerRegistration, Image, PartitionCursor};
 use yakt_core::observations::node_findings::{FindingKind, NodeFindings};
 use yakt_core::rules::configs::ConfigSource;
 
@@ -76,7 +77,16 @@ struct BrokerCheck {
     refusal_count: u32,
     silence_count: u32,
     is_denied: bool,
+    /// Whether the node's own login may read a topic. `None` until the broker has shown that.
+    may_read: Option<bool>,
     keys: Option<QuorumKeys>,
+}
+
+/// A broker to ask.
+struct DueBroker {
+    registration: BrokerRegistration,
+    /// One of its partitions, if the permission to read is still to be tried.
+    partition: Option<(TopicId, i32)>,
 }
 
 /// The checks of the running brokers.
@@ -116,7 +126,7 @@ pub(super) async fn check_brokers(context: HttpContext, quorum_security: Connect
             let due_ids =
                 checks.due_brokers(security.as_ref().is_some_and(has_login), Instant::now());
             let brokers = due_ids.into_iter().filter_map(|id| state.image.broker(id));
-            let brokers: Vec<_> = brokers.map(BrokerRegistration::clone).collect();
+            let brokers: Vec<_> = brokers.map(|it| checks.due_broker(it, &state.image)).collect();
             (Arc::clone(&state.quorum.voters), brokers)
         };
         if let Some(security) = &security
@@ -176,16 +186,30 @@ impl BrokerChecks {
         due.into_iter().take(BROKERS_PER_ROUND_MAX).map(|(id, _)| *id).collect()
     }
 
+    /// Nobody has chosen the ACLs of the node's own login for the comparison of logs, so those of a topic are tried too.
+    fn due_broker(&self, broker: &BrokerRegistration, image: &Image) -> DueBroker {
+        let is_unproven = |it: &BrokerCheck| it.uses_own_login && it.may_read != Some(true);
+        let mut partitions = image.partitions_on_broker(broker.id, PartitionCursor::default());
+        let partition =
+            partitions.next().filter(|_| self.0.get(&broker.id).is_some_and(is_unproven));
+        DueBroker {
+            registration: broker.clone(),
+            partition: partition.map(|it| (it.topic_id(), it.index())),
+        }
+    }
+
     /// Returns whether one of these brokers has refused the login.
     async fn run_round(
         &mut self,
         connector: &BrokerConnector,
         security: &ConnectionSecurity,
-        brokers: &[BrokerRegistration],
+        brokers: &[DueBroker],
     ) -> bool {
         let outcomes = join_all(brokers.iter().map(|it| ask_broker(connector, security, it))).await;
-        let has_refusal = outcomes.iter().any(|it| matches!(it, CheckOutcome::Refused(_)));
-        for (broker, outcome) in brokers.iter().zip(outcomes) {
+        let has_refusal = outcomes.iter().any(|(it, _)| matches!(it, CheckOutcome::Refused(_)));
+        for (DueBroker { registration: broker, .. }, (outcome, may_read)) in
+            brokers.iter().zip(outcomes)
+        {
             let Some(check) = self.0.get_mut(&broker.id) else { continue };
             if let CheckOutcome::Refused(reason) = &outcome
                 && check.refusal_count + 1 == REFUSALS_MIN
@@ -194,6 +218,7 @@ impl BrokerChecks {
                 tracing::warn!("this node cannot log in to broker {id}: {reason}");
             }
             check.note(outcome, Instant::now());
+            check.may_read = may_read.or(check.may_read);
         }
         has_refusal
     }
@@ -217,10 +242,10 @@ impl BrokerChecks {
     }
 
     fn describe_denials(&self) -> Option<String> {
-        let brokers = self.name_brokers(|check| check.is_denied)?;
+        let brokers = self.name_brokers(BrokerCheck::lacks_permission)?;
         Some(format!(
-            "logs cannot be compared after an outage, because the ACLs deny it DescribeConfigs on the cluster at {brokers}. \
-             `yakt doctor` names the permissions that it needs"
+            "logs cannot be compared after an outage, because the ACLs deny it DescribeConfigs on the cluster or Read on a \
+             topic at {brokers}. `yakt doctor` names the permissions that it needs"
         ))
     }
 
@@ -239,6 +264,7 @@ impl BrokerCheck {
             refusal_count: 0,
             silence_count: 0,
             is_denied: false,
+            may_read: None,
             keys: None,
         }
     }
@@ -247,9 +273,13 @@ impl BrokerCheck {
         self.refusal_count >= REFUSALS_MIN
     }
 
+    fn lacks_permission(&self) -> bool {
+        self.is_denied || self.may_read == Some(false)
+    }
+
     /// The time from the last request to the next one; `None` if none is needed.
     fn interval(&self, has_login: bool, broker_count: usize) -> Option<Duration> {
-        if self.uses_own_login && self.is_denied {
+        if self.uses_own_login && self.lacks_permission() {
             return Some(OWN_LOGIN_DENIED_INTERVAL);
         }
         let has_login = has_login || self.uses_own_login;
@@ -299,32 +329,53 @@ impl FileComparison {
     }
 }
 
+/// Also returns whether the login may read the topic, if the broker has shown that.
 async fn ask_broker(
     connector: &BrokerConnector,
     security: &ConnectionSecurity,
-    broker: &BrokerRegistration,
-) -> CheckOutcome {
+    broker: &DueBroker,
+) -> (CheckOutcome, Option<bool>) {
     // With TLS 1.3, a client learns only at its first read that its certificate is refused.
     let is_tls_alert = |error: &anyhow::Error| {
         security.at("").tls.is_some()
             && error.downcast_ref().map(io::Error::kind) == Some(io::ErrorKind::InvalidData)
     };
-    match timeout(RESPONSE_TIMEOUT, describe_keys(connector, security, broker)).await {
-        Ok(Ok(result)) => match ResponseError::try_from_code(result.error_code) {
-            None => CheckOutcome::Answered(Some(QuorumKeys::read(|key| file_value(&result, key)))),
-            Some(ResponseError::ClusterAuthorizationFailed) => CheckOutcome::Denied,
-            Some(_) => CheckOutcome::Answered(None),
-        },
-        Ok(Err(ref error)) if let Some(RefusedOwnLogin { cause, .. }) = error.downcast_ref() => {
-            CheckOutcome::Refused(cause.clone())
-        }
-        Ok(Err(error)) if error.is::<HandshakeRejection>() => {
-            CheckOutcome::Refused(format!("{error:#}"))
-        }
-        Ok(Err(error)) if is_tls_alert(&error) => {
-            CheckOutcome::Refused(format!("TLS has failed: {}", error.root_cause()))
-        }
-        Ok(Err(_)) | Err(_) => CheckOutcome::Silent,
+    let mut may_read = None;
+    let outcome =
+        match timeout(RESPONSE_TIMEOUT, describe_keys(connector, security, &broker.registration))
+            .await
+        {
+            Ok(Ok((result, mut client))) => match ResponseError::try_from_code(result.error_code) {
+                None => {
+                    may_read = try_read(&mut client, broker.partition).await;
+                    CheckOutcome::Answered(Some(QuorumKeys::read(|key| file_value(&result, key))))
+                }
+                Some(ResponseError::ClusterAuthorizationFailed) => CheckOutcome::Denied,
+                Some(_) => CheckOutcome::Answered(None),
+            },
+            Ok(Err(ref error))
+                if let Some(RefusedOwnLogin { cause, .. }) = error.downcast_ref() =>
+            {
+                CheckOutcome::Refused(cause.clone())
+            }
+            Ok(Err(error)) if error.is::<HandshakeRejection>() => {
+                CheckOutcome::Refused(format!("{error:#}"))
+            }
+            Ok(Err(error)) if is_tls_alert(&error) => {
+                CheckOutcome::Refused(format!("TLS has failed: {}", error.root_cause()))
+            }
+            Ok(Err(_)) | Err(_) => CheckOutcome::Silent,
+        };
+    (outcome, may_read)
+}
+
+async fn try_read(client: &mut KafkaClient, partition: Option<(TopicId, i32)>) -> Option<bool> {
+    let codes = timeout(RESPONSE_TIMEOUT, try_fetch(client, vec![partition?])).await.ok()?.ok()?;
+    match ResponseError::try_from_code(*codes.values().next()?) {
+        Some(ResponseError::TopicAuthorizationFailed) => Some(false),
+        // A broker authorizes only the topics that it knows.
+        Some(ResponseError::UnknownTopicId) => None,
+        _ => Some(true),
     }
 }
 
@@ -332,7 +383,7 @@ async fn describe_keys(
     connector: &BrokerConnector,
     security: &ConnectionSecurity,
     broker: &BrokerRegistration,
-) -> Result<DescribeConfigsResult> {
+) -> Result<(DescribeConfigsResult, KafkaClient)> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(ConfigKind::Broker as i8)
         .with_resource_name(broker.id.0.to_string().into())
@@ -343,7 +394,7 @@ async fn describe_keys(
     let mut client = connector.connect(broker, security).await?;
     let mut response =
         send_checked(&mut client, &CONFIGS_RESPONSE, DESCRIBE_CONFIGS_VERSION, &request).await?;
-    response.results.pop().context("its response is empty")
+    Ok((response.results.pop().context("its response is empty")?, client))
 }
 
 fn file_value<'a>(result: &'a DescribeConfigsResult, key: &str) -> Option<&'a str> {

@@ -5,21 +5,18 @@
 use std::collections::BTreeMap;
 
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use kafka_protocol::messages::{
-    DescribeClusterRequest, FetchRequest, ListOffsetsRequest, TopicName,
-};
+use kafka_protocol::messages::{DescribeClusterRequest, ListOffsetsRequest, TopicName};
 
 use crate::client::broker_client::BrokerConnector;
 use crate::client::broker_requests::{
-    DEBUGGING_REPLICA_ID, FETCH_VERSION, LATEST_TIMESTAMP, LIST_OFFSETS_VERSION, WrongBroker,
-    check_identity, send_checked,
+    DEBUGGING_REPLICA_ID, LATEST_TIMESTAMP, LIST_OFFSETS_VERSION, WrongBroker, check_identity,
+    send_checked, try_fetch,
 };
 use crate::client::kafka_client::KafkaClient;
 use crate::client::login_backoff::RefusedOwnLogin;
 use crate::security::{ConnectionSecurity, RefusedCertificate};
-use yakt_core::api::message_schemas::{CLUSTER_RESPONSE, FETCH_RESPONSE, LIST_OFFSETS_RESPONSE};
+use yakt_core::api::message_schemas::{CLUSTER_RESPONSE, LIST_OFFSETS_RESPONSE};
 use yakt_core::base::ids::{BrokerId, TopicId};
 use yakt_core::image::{BrokerRegistration, Image, PartitionCursor, PartitionView};
 use yakt_core::rules::maintenance::leader_transfer::has_online_directory;
@@ -172,19 +169,8 @@ async fn ask_for_logs(
         .filter_map(|it| Some((it.name.as_str(), it.partitions.first()?.error_code)))
         .collect();
 
-    let topics = partitions.iter().map(|it| {
-        let partition =
-            FetchPartition::default().with_partition(it.index()).with_fetch_offset(i64::MAX);
-        FetchTopic::default().with_topic_id(it.topic_id()).with_partitions(vec![partition])
-    });
-    let request = FetchRequest::default().with_max_bytes(1).with_topics(topics.collect());
-    let fetch = send_checked(client, &FETCH_RESPONSE, FETCH_VERSION, &request).await?;
-    anyhow::ensure!(fetch.error_code == 0, "Fetch failed with error code {}", fetch.error_code);
-    let fetch_codes: BTreeMap<_, _> = fetch
-        .responses
-        .iter()
-        .filter_map(|it| Some((it.topic_id, it.partitions.first()?.error_code)))
-        .collect();
+    let keys = partitions.iter().map(|it| (it.topic_id(), it.index()));
+    let fetch_codes = try_fetch(client, keys.collect()).await?;
 
     let codes = |it: &PartitionView<'_>| {
         [offset_codes.get(it.topic_name()).copied(), fetch_codes.get(&it.topic_id()).copied()]
