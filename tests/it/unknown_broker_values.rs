@@ -63,6 +63,11 @@ fn unknown_minimum_is_never_reported_as_fine() {
     let table = node.http_get("/v1/partitions?state=under_min_isr&format=csv");
     assert!(table.contains("orders,0,1,1 2,1,,,under_replicated unknown_min_isr"), "{table}");
     wait_until(|| !node.http_get("/metrics").contains(METRIC));
+    let check =
+        yakt_command(root.path(), &["can-stop", "1", node.kafka_address()]).output().unwrap();
+    let check = String::from_utf8(check.stdout).unwrap();
+    let row = check.lines().find(|line| line.contains("orders-0"));
+    assert!(row.is_some_and(|row| row.contains("unknown")), "{check}");
 
     for (value, count) in [("2", 1), ("1", 0)] {
         node.send_request(&set_config_request(TOPIC, "orders", "min.insync.replicas", value), 1);

@@ -168,7 +168,7 @@ impl PartitionProblems {
         let count = self.unknown_min_isr.values().sum();
         let text = format!(
             "{} may be below min.insync.replicas, and refuse writes with acks=all. {{Broker}} {{has|have}} not reported \
-             that setting; `yakt doctor` on the active controller shows the cause.",
+             that setting; `yakt doctor` on the active controller shows what keeps it from asking brokers.",
             count_text(count, "partition")
         );
         let note = NoteKind::UnknownMinIsr.about(&text, self.unknown_min_isr.keys().copied())?;

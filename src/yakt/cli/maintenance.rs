@@ -219,7 +219,11 @@ fn partition_row(partition: &AffectedPartition) -> [String; 6] {
         list(&partition.replicas),
         list(&partition.isr),
         list(&partition.isr_after),
-        partition.min_isr.to_string(),
+        if partition.is_min_isr_unknown {
+            "unknown".to_owned()
+        } else {
+            partition.min_isr.to_string()
+        },
         format!("{effect}{}", if partition.is_blocking { "" } else { " (at any stop)" }),
     ]
 }

@@ -73,6 +73,9 @@ pub struct AffectedPartition {
     pub isr_after: Vec<i32>,
     /// `min.insync.replicas`, but at most the number of replicas.
     pub min_isr: usize,
+    /// Whether `min_isr` is only a lower bound, because a broker has not reported its file. It is omitted if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_min_isr_unknown: bool,
 }
 
 /// What a stop does to a partition.
@@ -362,6 +365,11 @@ impl StopCheck<'_> {
                     isr: raw_ids(&partition.isr()),
                     isr_after: raw_ids(&shortfall.isr_after),
                     min_isr: shortfall.min_isr,
+                    is_min_isr_unknown: shortfall.min_isr < partition.replica_count()
+                        && min_isrs
+                            .get(partition.topic(), &partition.replicas())
+                            .unknown_broker
+                            .is_some(),
                 });
             }
         }

@@ -16,7 +16,7 @@ const AFFECTED = [
   { label: "Partition", isNumber: true, cell: (it) => it.partition },
   { label: "Replicas", isWide: true, cell: (it) => idList(it.replicas) },
   { label: "In sync", cell: (it) => `${idList(it.isr)} → ${idList(it.isr_after)}` },
-  { label: "Minimum", isNumber: true, isWide: true, cell: (it) => it.min_isr },
+  { label: "Minimum", isNumber: true, isWide: true, cell: (it) => (it.is_min_isr_unknown ? "unknown" : it.min_isr) },
   {
     label: "Would be",
     cell: (it) => html`<${State} is="bad">${it.effect === "offline" ? "offline" : "below the minimum"}<//>`,
