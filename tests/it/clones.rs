@@ -247,7 +247,7 @@ fn two_live_processes_with_one_directory_id_are_a_critical_problem() {
     };
     wait_until(|| {
         assert_ne!(node.send_request(&clone, 4).error_code, 0);
-        assert_eq!(node.send_request(&heartbeat, 1).error_code, 0, "nobody is banned");
+        assert_eq!(node.send_request(&heartbeat, 1).error_code, 0, "the session continues");
         problem().is_some()
     });
     let problem = problem().unwrap();

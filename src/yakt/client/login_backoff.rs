@@ -1,6 +1,6 @@
 //! Which listeners of brokers have refused the controller's own login, and when they are tried again.
 //!
-//! Nobody has asked for that login, and a broker logs each refusal. So the pauses are long.
+//! The controller tries this login by default, and a broker logs each failed attempt. The backoff is therefore long.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -2,8 +2,8 @@
 //!
 //! The response is compared with the voters (`broker_listener_check.rs`). The request also tries the login that this node needs
 //! after an outage. A password can change while all nodes run, so a node with a login repeats the request. Followers ask as well,
-//! because each has its own file, and can be the leader in the outage. Nobody has configured the node's own login for the
-//! brokers, so its refusal is only a note, and the connector decides when it is really tried again.
+//! because each has its own file, and can be the leader in the outage. The node tries its own login by default, so a
+//! refusal of that login is only a note. The connector applies a backoff to further attempts.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -186,7 +186,7 @@ impl BrokerChecks {
         due.into_iter().take(BROKERS_PER_ROUND_MAX).map(|(id, _)| *id).collect()
     }
 
-    /// Nobody has chosen the ACLs of the node's own login for the comparison of logs, so those of a topic are tried too.
+    /// The node's own login may lack the ACLs for the comparison of logs, so the check also tries Read on one topic.
     fn due_broker(&self, broker: &BrokerRegistration, image: &Image) -> DueBroker {
         let is_unproven = |it: &BrokerCheck| it.uses_own_login && it.may_read != Some(true);
         let mut partitions = image.partitions_on_broker(broker.id, PartitionCursor::default());

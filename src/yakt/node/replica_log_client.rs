@@ -71,7 +71,7 @@ async fn connect(
     if let Err(error) = connector.routes(&broker.end_points, &security) {
         return Err(QueryFailure::refused(format!("{error:#}")));
     }
-    // Elections do not wait for a login that nobody has configured, once it is known to fail.
+    // An election stops waiting for a broker after each of its listeners has refused the controller's own login twice.
     let mut client = connector.connect(broker, &security).await.map_err(|error| {
         match error.downcast_ref::<RefusedOwnLogin>() {
             Some(refusal) if refusal.is_final => QueryFailure::refused(refusal.to_string()),
