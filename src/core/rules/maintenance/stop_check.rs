@@ -146,7 +146,7 @@ impl StopReport {
         self.reasons.append(&mut self.warnings);
         self.can_stop = self.reasons.is_empty();
         self.is_permanent = !permanent_reasons.is_empty();
-        debug_assert!(!(self.can_stop && self.is_permanent), "what holds for good holds now");
+        debug_assert!(!(self.can_stop && self.is_permanent), "a permanent reason refuses the stop");
         self.reasons.extend(permanent_reasons);
         self.blocking_count += std::mem::take(&mut self.unavoidable_count);
         self.partitions.iter_mut().for_each(|partition| partition.is_blocking = true);
