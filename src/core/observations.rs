@@ -27,7 +27,7 @@ use self::observer_report::ObserverReport;
 use self::quorum_observation::QuorumObservation;
 use self::refusals::{BrokerLogins, RefusedTopics};
 use self::refused_registrations::RefusedRegistrations;
-use crate::base::ids::{BrokerId, Millis};
+use crate::base::ids::{BrokerId, Millis, Offset};
 use crate::base::locks::lock;
 use crate::base::time_and_random::Ticks;
 
@@ -57,6 +57,10 @@ pub struct NodeObservations {
     heartbeat_times: Mutex<BTreeMap<BrokerId, Ticks>>,
     /// For how long the metadata of each broker has stood still, by its heartbeats.
     pub metadata_standstill_ms: Mutex<BTreeMap<BrokerId, i64>>,
+    /// The last offset that each broker has applied, by its heartbeats.
+    pub applied_offsets: Mutex<BTreeMap<BrokerId, Offset>>,
+    /// The brokers that do not apply their stored configuration, each with a sentence about it. Only a leader has any.
+    pub unapplied_configs: Mutex<Vec<(BrokerId, String)>>,
     pub broker_listeners: BrokerListeners,
     /// `None` until a broker has been asked for its sizes.
     pub broker_measurement: Mutex<Option<BrokerMeasurement>>,
@@ -97,6 +101,7 @@ impl NodeObservations {
         if heartbeats.len() > registered_count {
             heartbeats.retain(|broker, _| is_registered(*broker));
             lock(&self.metadata_standstill_ms).retain(|broker, _| is_registered(*broker));
+            lock(&self.applied_offsets).retain(|broker, _| heartbeats.contains_key(broker));
         }
     }
 }

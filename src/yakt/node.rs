@@ -23,6 +23,7 @@ pub(crate) mod disk_space;
 pub(crate) mod ineffective_settings;
 pub(crate) mod observer;
 mod watch_old_controllers;
+mod unapplied_configs;
 mod unreached_leader;
 mod voter_addresses;
 mod wait_for_broker_shutdown;
@@ -447,6 +448,8 @@ fn start_background_tasks(
     }
     let file_and_login_check = broker_checks::check_brokers(context.clone(), security.clone());
     quorum.fault().spawn_vital("the check of the brokers", file_and_login_check);
+    let config_check = unapplied_configs::find_unapplied_configs(context.clone());
+    quorum.fault().spawn_vital("the check of the brokers' configurations", config_check);
     let host_lookups = failed_login_hosts::name_hosts_of_failed_logins(context.clone());
     quorum.fault().spawn_vital("the look-up of hosts with failed logins", host_lookups);
     let certificate_check = certificate_reload::watch_certificates(

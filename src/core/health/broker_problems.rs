@@ -66,6 +66,7 @@ impl<'a> BrokerProblems<'a> {
             self.partitions_of_dropped_brokers(),
             self.shared_addresses(),
             self.brokers_of_other_quorums(),
+            self.unapplied_configs(),
             self.isolated_leaders(),
             self.dropped_brokers(),
             self.flapping_brokers(),
@@ -223,6 +224,15 @@ impl<'a> BrokerProblems<'a> {
         let is_active = |id: &BrokerId| self.image.broker(*id).is_some_and(|it| it.is_active());
         let ids: BTreeSet<_> = reported.map(|id| BrokerId(*id)).filter(is_active).collect();
         BrokersOfOtherQuorums.with_actions_at(&Vec::from_iter(ids), &[StopClonedBroker])
+    }
+
+    fn unapplied_configs(&self) -> Option<Diagnosis> {
+        let reported = self.evidence.reports.iter().flat_map(|it| &it.unapplied_configs);
+        let mut texts: BTreeMap<_, _> = reported.map(|(id, text)| (BrokerId(*id), text)).collect();
+        texts.retain(|id, _| self.image.broker(*id).is_some_and(|it| !it.fenced));
+        let ids = Vec::from_iter(texts.keys().copied());
+        let problem = UnappliedConfigs.with_actions_at(&ids, &[CorrectStoredConfig])?;
+        Some(problem.state(texts.into_values().take(NAMED_MAX).cloned()))
     }
 
     fn isolated_leaders(&self) -> Option<Diagnosis> {

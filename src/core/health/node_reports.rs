@@ -69,6 +69,10 @@ pub struct NodeReport {
     /// The running brokers whose files name the controllers of another quorum that runs. Releases up to 0.7.0 send none.
     #[serde(default)]
     pub brokers_of_other_quorums: Vec<i32>,
+    /// The brokers that do not apply their stored configuration, each with a sentence about it. Releases up to 0.8.0
+    /// send none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unapplied_configs: Vec<(i32, String)>,
     /// The keys of its file that protect records, with their values.
     #[serde(default)]
     pub defaults: BTreeMap<String, String>,

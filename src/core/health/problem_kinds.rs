@@ -117,6 +117,9 @@ problem_kinds! {
     BrokersOfOtherQuorums, "brokers_of_other_quorums", Warning, "broker", BrokersWork, BrokerFault,
         "{n} registered here, but configured for the controllers of another quorum",
         "Clients that mean the other cluster change this one.";
+    UnappliedConfigs, "unapplied_configs", Warning, "broker", BrokersWork, Independent,
+        "{n} not applying the stored configuration",
+        "A broker that rejects one key also ignores later changes of the others, such as the retention.";
     IsolatedLeaders, "isolated_leaders", Warning, "broker", BrokersWork, BrokerFault,
         "{n} leading partitions, but healthy followers cannot fetch from it", "";
     DroppedBrokers, "dropped_brokers", Warning, "broker", BrokersWork, BrokerFault,

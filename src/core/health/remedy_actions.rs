@@ -171,6 +171,9 @@ remedy_actions! {
         "If {broker} {runs on a cloned disk, stop it|run on cloned disks, stop them} at once: see docs/recover.md. Otherwise \
          correct the controllers in {its file, and restart it|their files, and restart each} if {command} agrees.",
         command: STOP_CHECK;
+    CorrectStoredConfig, "correct_stored_config", Harmless,
+        "The log of {broker} has the cause. Store a value that {it accepts|they accept}, or delete the key, with \
+         kafka-configs.sh --bootstrap-server. Check the retention first, because all stored values then take effect.";
     CheckRack, "check_rack", Harmless,
         "Check the power and the network of {broker}. Stop no broker of another rack meanwhile.",
         step: "Check the power and network of {broker}.";

@@ -11,6 +11,7 @@
 //! "This node" is the controller that decides, so all voters should have the same file.
 
 pub mod alter;
+pub mod applied_configs;
 pub mod broker_values;
 pub mod config_keys;
 pub(crate) mod created_topic_configs;

@@ -6,8 +6,9 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
-use kafka_protocol::messages::{DescribeConfigsRequest, FetchRequest};
+use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse, FetchRequest};
 use kafka_protocol::protocol::{Decodable, Request};
 
 use super::kafka_client::KafkaClient;
@@ -15,8 +16,13 @@ use yakt_core::api::message_schemas::{
     CONFIGS_RESPONSE, FETCH_RESPONSE, MessageSchema, check_response,
 };
 use yakt_core::base::ids::{BrokerId, ConfigKind, TopicId};
+use yakt_core::rules::configs::ConfigSource;
+use yakt_core::rules::configs::applied_configs::AppliedConfigs;
 
-const DESCRIBE_CONFIGS_VERSION: i16 = 4;
+/// All brokers since 2.8 have this version.
+pub(super) const DESCRIBE_CONFIGS_VERSION: i16 = 4;
+/// The largest configuration of a broker that is kept. That of a stock broker has 30 kB.
+const CONFIGS_BYTES_MAX: usize = 1 << 20;
 /// The queries for logs, and their check in `yakt doctor`, use this version and the next three values.
 pub(crate) const LIST_OFFSETS_VERSION: i16 = 6;
 /// The first version with topic ids. A broker of another cluster does not know them.
@@ -54,6 +60,57 @@ pub(crate) async fn check_identity(client: &mut KafkaClient, id: BrokerId) -> Re
     let mut roles = result.configs.iter().filter_map(|config| config.value.as_deref());
     ensure!(roles.any(|roles| roles.contains("broker")), "{} is not a broker", client.address);
     Ok(true)
+}
+
+/// The values that this broker applies.
+pub(crate) async fn fetch_applied_configs(
+    client: &mut KafkaClient,
+    id: BrokerId,
+) -> Result<AppliedConfigs> {
+    Ok(AppliedConfigs::new(id, &describe_broker(client, id).await?))
+}
+
+/// All keys of this broker. The synonyms have the value of its file even where a dynamic one hides it.
+pub(super) async fn describe_broker(
+    client: &mut KafkaClient,
+    id: BrokerId,
+) -> Result<Vec<DescribeConfigsResourceResult>> {
+    let request = describe_node_request(id);
+    let mut body = client.send_without_decoding(DESCRIBE_CONFIGS_VERSION, &request).await?;
+    ensure!(body.len() <= CONFIGS_BYTES_MAX, "its response is too large");
+    // The decoder reserves memory for any length that a response claims.
+    check_response(&CONFIGS_RESPONSE, DESCRIBE_CONFIGS_VERSION, &body)
+        .context("its response is invalid")?;
+    let configs = node_configs(Decodable::decode(&mut body, DESCRIBE_CONFIGS_VERSION)?)?;
+    // A YAKt node also responds for registered brokers, without their files.
+    let has_file = |config: &DescribeConfigsResourceResult| {
+        let mut sources = config.synonyms.iter().map(|synonym| synonym.source);
+        config.name.as_str() == "process.roles"
+            && sources.any(|source| source == ConfigSource::StaticBroker as i8)
+    };
+    ensure!(configs.iter().any(has_file), "its address is not that of a broker");
+    Ok(configs)
+}
+
+pub(super) fn describe_node_request(id: BrokerId) -> DescribeConfigsRequest {
+    let resource = DescribeConfigsResource::default()
+        .with_resource_type(ConfigKind::Broker as i8)
+        .with_resource_name(id.0.to_string().into())
+        .with_configuration_keys(None);
+    DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_synonyms(true)
+}
+
+pub(super) fn node_configs(
+    mut response: DescribeConfigsResponse,
+) -> Result<Vec<DescribeConfigsResourceResult>> {
+    let result = response.results.pop().context("its response is empty")?;
+    match ResponseError::try_from_code(result.error_code) {
+        None => Ok(result.configs),
+        Some(ResponseError::ClusterAuthorizationFailed) => {
+            bail!("the user that logs in there needs DescribeConfigs on the cluster")
+        }
+        Some(error) => bail!("DescribeConfigs failed: {error}"),
+    }
 }
 
 /// Sends a request, and decodes its response with [`decode_checked`].

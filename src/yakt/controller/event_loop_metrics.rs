@@ -164,14 +164,17 @@ impl ControllerMetrics {
         self.observations.remove_unregistered(image.brokers().len(), is_registered);
     }
 
-    /// Records for how long the metadata of the senders of these heartbeats has stood still.
+    /// Records where the metadata of the senders of these heartbeats is, and for how long it has stood still.
     pub(super) fn record_standstills(
         &self,
         heartbeats: &[SeenHeartbeat],
         soft_state: &LeaderSoftState,
     ) {
         let mut standstills = lock(&self.observations.metadata_standstill_ms);
+        let mut applied_offsets = lock(&self.observations.applied_offsets);
         for heartbeat in heartbeats {
+            let offset = soft_state.metadata_offset(heartbeat.broker);
+            applied_offsets.extend(offset.map(|offset| (heartbeat.broker, offset)));
             match soft_state.metadata_standstill_ms(heartbeat.broker) {
                 0 => standstills.remove(&heartbeat.broker),
                 ms => standstills.insert(heartbeat.broker, ms),

@@ -140,6 +140,29 @@ pub fn is_secret(kind: ConfigKind, key: &str) -> bool {
         && find(BROKER, key).is_none_or(ConfigKey::is_sensitive)
 }
 
+/// Whether this is a key of brokers for listeners, TLS, SASL or log directories. Their values name files, secrets and
+/// hosts that the metadata does not have, so an earlier value may no longer work, or may have been withdrawn.
+pub fn is_broker_access_key(kind: ConfigKind, key: &str) -> bool {
+    const PREFIXES: [&str; 10] = [
+        "advertised.listeners",
+        "config.providers",
+        "cordoned.log.dirs",
+        "inter.broker.",
+        "listener",
+        "log.dir",
+        "principal.builder.",
+        "sasl.",
+        "security.",
+        "ssl.",
+    ];
+    kind == ConfigKind::Broker && PREFIXES.iter().any(|prefix| key.starts_with(prefix))
+}
+
+/// The broker key that dynamically sets the default of this topic key.
+pub fn broker_key_behind(topic_key: &str) -> Option<&'static str> {
+    Some(find(TOPIC, topic_key)?.behind.first()?.name)
+}
+
 /// The beginnings of the keys that hold the rules for topics, and the topics that are protected by name.
 pub(crate) const POLICY_PREFIXES: [&str; 2] = ["yakt.policy.", "yakt.protected."];
 

@@ -2,24 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context, Result, bail, ensure};
-use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+use anyhow::Result;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
-use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use kafka_protocol::protocol::Decodable;
 
+use crate::client::broker_requests::{
+    DESCRIBE_CONFIGS_VERSION, describe_broker, describe_node_request, node_configs,
+};
 use crate::client::kafka_client::KafkaClient;
 use crate::client::log_fetcher::LeaderConnection;
-use yakt_core::api::message_schemas::{CONFIGS_RESPONSE, check_response};
-use yakt_core::base::ids::{BrokerId, ConfigKind};
+use yakt_core::base::ids::BrokerId;
 use yakt_core::rules::configs::ConfigSource;
 use yakt_core::rules::configs::config_keys::{self, BROKER};
-
-/// All brokers since 2.8 have this version.
-const VERSION: i16 = 4;
-/// The largest response that is kept. That of a stock broker has 30 kB.
-const RESPONSE_BYTES_MAX: usize = 1 << 20;
 
 /// What a broker applies where nothing is set dynamically. It does not change while the broker runs.
 #[derive(Debug, Default)]
@@ -35,30 +28,14 @@ pub(crate) struct BrokerFile {
 impl BrokerFile {
     /// Sends the request to this broker.
     pub(super) async fn fetch_from_broker(client: &mut KafkaClient, id: BrokerId) -> Result<Self> {
-        let mut body = client.send_without_decoding(VERSION, &describe_request(id)).await?;
-        ensure!(body.len() <= RESPONSE_BYTES_MAX, "its response is too large");
-        // The decoder reserves memory for any length that a response claims.
-        check_response(&CONFIGS_RESPONSE, VERSION, &body).context("its response is invalid")?;
-        let file = Self::from_response(DescribeConfigsResponse::decode(&mut body, VERSION)?)?;
-        // A YAKt node also responds for registered brokers, without their files.
-        ensure!(file.entries.contains_key("process.roles"), "its address is not that of a broker");
-        Ok(file)
+        Ok(Self::from_configs(&describe_broker(client, id).await?))
     }
 
     /// The file of the active controller.
     pub(crate) async fn fetch_from_leader(leader: &mut LeaderConnection) -> Result<Self> {
-        Self::from_response(leader.connection.send(&describe_request(leader.id), VERSION).await?)
-    }
-
-    fn from_response(mut response: DescribeConfigsResponse) -> Result<Self> {
-        let result = response.results.pop().context("its response is empty")?;
-        match ResponseError::try_from_code(result.error_code) {
-            None => Ok(Self::from_configs(&result.configs)),
-            Some(ResponseError::ClusterAuthorizationFailed) => {
-                bail!("the user that logs in there needs DescribeConfigs on the cluster")
-            }
-            Some(error) => bail!("DescribeConfigs failed: {error}"),
-        }
+        let request = describe_node_request(leader.id);
+        let response = leader.connection.send(&request, DESCRIBE_CONFIGS_VERSION).await?;
+        Ok(Self::from_configs(&node_configs(response)?))
     }
 
     fn from_configs(configs: &[DescribeConfigsResourceResult]) -> Self {
@@ -102,13 +79,4 @@ impl BrokerFile {
     pub(crate) fn lacks_key(&self, name: &str) -> bool {
         self.unreported_keys.contains(name)
     }
-}
-
-fn describe_request(id: BrokerId) -> DescribeConfigsRequest {
-    let resource = DescribeConfigsResource::default()
-        .with_resource_type(ConfigKind::Broker as i8)
-        .with_resource_name(id.0.to_string().into())
-        .with_configuration_keys(None);
-    // The synonyms have the value of the file even where a dynamic one hides it.
-    DescribeConfigsRequest::default().with_resources(vec![resource]).with_include_synonyms(true)
 }

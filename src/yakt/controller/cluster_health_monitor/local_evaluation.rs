@@ -209,6 +209,7 @@ impl HealthMonitor {
         let measurement = lock(&self.observations.broker_measurement).clone();
         let brokers_of_other_quorums =
             lock(&self.observations.brokers_of_other_quorums).iter().map(|id| id.0).collect();
+        let unapplied_configs = lock(&self.observations.unapplied_configs).clone();
         NodeReport {
             node_id: self.settings.node_id.0,
             disk_free_bytes: host.disk_free_bytes,
@@ -222,6 +223,7 @@ impl HealthMonitor {
             divergence: published_state.divergence.as_deref().map(str::to_owned),
             failed_logins: self.brokers_with_failed_logins(&published_state),
             brokers_of_other_quorums,
+            unapplied_configs: unapplied_configs.into_iter().map(|(id, it)| (id.0, it)).collect(),
             defaults: health::protective_defaults(&self.settings),
             measurement,
             has_answered_fetch: false,
