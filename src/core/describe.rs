@@ -19,12 +19,13 @@ use utoipa::ToSchema;
 use crate::base::ids::{ConfigResource, Offset, TopicId, Voter};
 use crate::records::Record;
 use crate::records::control::ControlRecord;
-use crate::rules::stored_state::is_relocation;
+use crate::rules::configs::config_keys::is_broker_access_key;
+use crate::rules::stored_state::{StoredFeature, is_relocation};
 
 pub use crate::base::text::phrases::count_text as many;
 use change_group::ChangeGroup;
 pub use previous_state::PreviousState;
-use resource_name_format::config_key;
+use resource_name_format::{config_key, parse_config_key};
 pub use resource_names::ResourceNames;
 pub use state_diff::for_each_difference;
 pub use state_diff::{diff_states, diff_states_of_one_log};
@@ -84,6 +85,9 @@ pub struct ChangeDescription {
     pub key: String,
     /// The topic that it is about.
     pub topic: Option<String>,
+    /// The principal whose ACL, quota or password it is.
+    #[serde(skip)]
+    pub user: Option<String>,
     /// The change in words.
     pub text: String,
     /// What was set, by name; null: taken away, or secret. A difference names the leaders and the ISR of at most 100
@@ -103,6 +107,26 @@ impl ChangeDescription {
     /// Whether it is a routine change, which is shown only on request.
     pub fn is_routine(&self) -> bool {
         is_routine(self.action) || is_bookkeeping(self, ChangeAuthor::Other)
+    }
+
+    /// Whether `yakt restore` has a step that takes it back. Only `yakt policy` removes a rule, so one that was set
+    /// counts only if its old value is known.
+    pub fn can_be_undone(&self) -> bool {
+        let is_restored =
+            |resource: &ConfigResource, name: &String| match StoredFeature::of(resource, name) {
+                Some(feature) => {
+                    feature.row().is_restored
+                        && (self.action == "config.unset" || self.before.contains_key(name))
+                }
+                None => !is_broker_access_key(resource.kind, name),
+            };
+        match self.action.split_once('.') {
+            Some(("config", _)) => parse_config_key(&self.key).is_some_and(|resource| {
+                self.values.keys().any(|name| is_restored(&resource, name))
+            }),
+            Some(("acl" | "credential" | "quota", _) | ("topic", "delete" | "unprotect")) => true,
+            _ => false,
+        }
     }
 
     /// Whether it is the creation or the deletion of a topic, and has the topic's configuration.
@@ -133,8 +157,8 @@ pub fn describe_control_records(
     old_voters: &[Voter],
 ) -> Vec<ChangeDescription> {
     let change = |action, key: String, text| {
-        let (topic, values, old_values, defaults) = Default::default();
-        ChangeDescription { action, key, topic, text, values, before: old_values, defaults }
+        let (topic, user, values, old_values, defaults) = Default::default();
+        ChangeDescription { action, key, topic, user, text, values, before: old_values, defaults }
     };
     let descriptions = records.iter().filter_map(|record| match record {
         ControlRecord::LeaderChange { leader, .. } => {
@@ -188,8 +212,8 @@ pub fn describe_changes(
     }
     let (action, key) = ("config.set", config_key(&ConfigResource::cluster()));
     let text = stored_state::RELOCATION_TEXT.to_owned();
-    let (topic, values, before, defaults) = Default::default();
-    vec![ChangeDescription { action, key, topic, text, values, before, defaults }]
+    let (topic, user, values, before, defaults) = Default::default();
+    vec![ChangeDescription { action, key, topic, user, text, values, before, defaults }]
 }
 
 struct ChangeDescriber<'a, 'b> {

@@ -17,6 +17,7 @@ mod export;
 mod grafana;
 mod hand_back;
 mod maintenance;
+mod history_filters;
 mod history_source;
 mod list_entries;
 mod log_start;
@@ -216,10 +217,10 @@ enum Command {
     /// Works with YAKt's and Kafka's controllers. Each backup contains a snapshot in Kafka's format, and is verified
     /// after it is written. It contains SCRAM credentials, so protect it like the controllers' disks.
     Backup(backup::BackupArgs),
-    /// Return topics, configurations, ACLs, quotas and users to an earlier moment, or to a backup.
+    /// Undo changes of topics, configurations, ACLs, quotas and users.
     ///
-    /// With --at or --from, it lists every difference from that state, and prints the command that restores the selected
-    /// objects. Topics and users that were created since are kept. If all controllers are lost, create a new one from a
+    /// It shows the plan for one request, for the changes since a moment, or for a backup, and prints the command that
+    /// carries it out. It exits with 1 if a chosen object is left. If all controllers are lost, create a new one from a
     /// backup with yakt recover.
     ///
     /// --topic alone restores a deleted topic while the history has the deletion. If brokers may still have the records,

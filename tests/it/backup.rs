@@ -167,7 +167,7 @@ fn topic_option_limits_restored_configs_and_acls() {
 
     let restore = ["restore", node.kafka_address(), "--from", "kept", "--topic", "kept"];
     let preview = successful_stdout(run_yakt(&restore));
-    assert!(preview.contains("  kept: retention.ms now 9, was 7\n"), "{preview}");
+    assert!(preview.contains("  kept: retention.ms now 9, becomes 7: "), "{preview}");
     let output = confirm_plan(root.path(), &[&restore[..], &["--configs", "--acls"]].concat());
     assert!(
         output.contains("  kept: retention.ms now 9, becomes 7: ") && !output.contains("other"),
@@ -284,13 +284,13 @@ fn running_cluster_is_backed_up_and_restored() {
     for line in [
         "To be restored:\n  orders: 2 partitions, 1 replica each, retention.ms = 5\n",
         "  kept: retention.ms now 8, becomes 7: kept can lose records",
-        "  Allow User:alice READ on topic kept\n",
+        "  Allow User:alice READ on topic kept returns: this gives access\n",
         "Created since, and kept with their settings and quotas:\n  new: 2 partitions",
         "Nothing has changed yet.",
     ] {
         assert!(preview.contains(line), "{line}: {preview}");
     }
-    assert_fails(restore(&["--yes"]), "--yes requires --topic NAME");
+    assert_fails(restore(&["--yes"]), "--yes restores only deleted topics that --topic names");
     assert_fails(restore(&["--topic", "new", "--yes"]), "the backup has no topic new");
     create_topic(&node, "orders");
     assert_fails(restore(&["--topic", "orders", "--yes"]), "another topic has the name orders now");

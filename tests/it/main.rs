@@ -49,6 +49,7 @@ mod repeated_values;
 mod replay;
 mod requests;
 mod restore_moment;
+mod restore_requests;
 mod schemas;
 mod secrets;
 mod secured_quorum;

@@ -335,7 +335,7 @@ fn demotion_in_backup_is_applied_by_recover_but_not_restore() {
     command(&["demote", "101", node.kafka_address(), "--yes", "--wait"]);
     command(&["backup", node.kafka_address(), "-o", "kept"]);
     command(&["demote", "101", node.kafka_address(), "--cancel", "--wait"]);
-    let plan = command(&["restore", node.kafka_address(), "--from", "kept", "--configs", "--yes"]);
+    let plan = command(&["restore", node.kafka_address(), "--from", "kept", "--configs"]);
     assert!(plan.contains("tokens or operations:\n  ") && plan.contains("broker 101"), "{plan}");
     assert_eq!(node.get_json("/v1/brokers/101/demote")["demoted"], json!([]));
 

@@ -334,9 +334,9 @@ fn restore_names_lost_protections_and_skips_refused_values() {
         "To be restored:\n",
         "  named: flush.ms now 6, becomes 5\n",
         "  shop: flush.ms now 6, becomes 5\n",
-        "confirmation code:\n  shop: retention.ms now -1, becomes 86400000: shop can lose records",
-        "These topics lose their protection, and can then be deleted:\n  prod.a\nTo be restored only",
-        "Not possible:\n  retention.ms of topic named: ",
+        "Steps that can lose records:\n  shop: retention.ms now -1, becomes 86400000: shop can lose records",
+        "these topics lose their protection, and can be deleted: prod.a\n",
+        "Chosen, but not restored:\n  named: retention.ms now -1, was 86400000: the controller refuses it: ",
     ] {
         assert!(plan.contains(expected), "{expected} in {plan}");
     }
@@ -348,9 +348,9 @@ fn restore_names_lost_protections_and_skips_refused_values() {
         let args =
             ["restore", node.kafka_address(), "--from", "kept", "--configs", "--confirm", code];
         let output = yakt_command(root.path(), &args).output().unwrap();
-        let stderr = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(1), "{stderr}");
-        assert!(stderr.contains("retention.ms of topic named: "), "{stderr}");
+        let stdout = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(output.status.code(), Some(1), "{stdout}");
+        assert!(stdout.contains("not restored:\n  named: retention.ms now -1"), "{stdout}");
         let values = |topic: &str| {
             let configs = node.get_json(&format!("/v1/topics/{topic}/configs"));
             ["flush.ms", "retention.ms"].map(|key| {
@@ -387,7 +387,8 @@ fn rules_are_restored_from_backup() {
             .error_code,
         0
     );
-    let plan = run_yakt(root.path(), &node, "restore", &["--from", "kept", "--configs", "--yes"]);
+    let restore = ["restore", node.kafka_address(), "--from", "kept", "--configs"];
+    let plan = crate::restore_moment::confirm_plan(root.path(), &restore);
     assert!(plan.contains("protected named") && plan.contains("prod.protect = true"), "{plan}");
     assert_eq!(
         node.get_json("/v1/policy"),

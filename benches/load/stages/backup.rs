@@ -2,6 +2,7 @@
 //! returned to an earlier moment, and deleted and restored.
 
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
@@ -83,14 +84,12 @@ pub(super) async fn measure_backup(
     let client = cluster.connect().await?;
     let job = Delete { topic_count: scale::BATCH.topic_count };
     run_load(&address, client.versions(), config, job, &Arc::default()).await?;
-    let mut command = env.yakt_command();
-    command
-        .args(["restore", &address, "--topics", "--empty", "--yes", "--from"])
+    let mut plan_command = env.yakt_command();
+    plan_command
+        .args(["restore", &address, "--topics", "--empty", "--from"])
         .arg(&first_backup_path);
-    let elapsed_time = BackgroundCommand::start(&mut command, &work_dir.path().join("log"))?
-        .wait_for_exit()
-        .await?;
-    results.record(subject, "restore.took", elapsed_time.as_secs_f64());
+    let seconds = carry_out_plan(env, &mut plan_command, work_dir.path()).await?;
+    results.record(subject, "restore.took", seconds);
     Ok(())
 }
 
@@ -111,9 +110,18 @@ async fn restore_moment(env: &Environment, address: &str, work_dir: &Path) -> Re
             .iter()
             .try_for_each(|it| check_error_code(it.error_code))?;
     }
-    let plan =
-        env.yakt_command().args(["restore", address, "--configs", "--at", &moment]).output()?;
-    let plan = String::from_utf8(plan.stdout)?;
+    let mut plan_command = env.yakt_command();
+    plan_command.args(["restore", address, "--configs", "--at", &moment]);
+    carry_out_plan(env, &mut plan_command, work_dir).await
+}
+
+/// Returns the seconds of the command that the plan prints.
+async fn carry_out_plan(
+    env: &Environment,
+    plan_command: &mut Command,
+    work_dir: &Path,
+) -> Result<f64> {
+    let plan = String::from_utf8(plan_command.output()?.stdout)?;
     let printed_command =
         plan.lines().next_back().and_then(|line| line.trim().strip_prefix("yakt "));
     let mut command = env.yakt_command();

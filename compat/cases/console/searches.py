@@ -70,7 +70,7 @@ def users_are_found_with_and_without_their_type(look: Look) -> None:
 
 def changes_name_the_command_that_undoes_them(look: Look) -> None:
     entry = look.cluster.get("/v1/audit?topic=orders&action=config&limit=1")["entries"][0]
-    command = rf"yakt restore -c controller\.properties --at {entry['offset']}\s"
+    command = rf"yakt restore -c controller\.properties --request {entry['offset']}\s"
     look.go("changes?topic=%3Dorders&action=config")
     look.page.get_by_role("button", name="(how to undo)").first.click()
     look.sees(command)

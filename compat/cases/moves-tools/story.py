@@ -87,7 +87,8 @@ def backup_and_deletion(cluster: ToolsCluster) -> None:
     say(f"the moving topic is deleted: {cluster.await_state('empty')['state']}")
     cluster.command("decommission", "3", "--cancel")
     cluster.await_state("idle")
-    cluster.yakt("restore", cluster.at_controllers, "--from", kept, "--topics", "--configs", "--empty", "--yes")
+    restore = ["restore", "--from", str(kept), "--topics", "--configs", "--empty"]
+    cluster.command(*restore, "--confirm", cluster.report(*restore)["code"])
     say(f"a backup from the middle of the move is restored: {cluster.await_state('idle')['state']}")
     factors = {len(replicas) for (topic, _), replicas in cluster.replicas().items() if topic == "large"}
     say(f"  its replication factor: {factors}")

@@ -4,3 +4,4 @@ pub mod normalization;
 pub mod escaping;
 pub mod phrases;
 pub mod input_grammar;
+pub mod name_pattern;

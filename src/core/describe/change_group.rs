@@ -18,6 +18,7 @@ pub(super) struct ChangeGroup {
     pub(super) action: &'static str,
     pub(super) resource_key: String,
     pub(super) topic: Option<String>,
+    pub(super) user: Option<String>,
     pub(super) text: String,
     /// The feature whose state its values are.
     pub(super) stored_feature: Option<StoredFeature>,
@@ -37,6 +38,7 @@ impl ChangeGroup {
             action,
             resource_key: key.to_owned(),
             topic: None,
+            user: None,
             text: String::new(),
             stored_feature: None,
             new_values: BTreeMap::new(),
@@ -96,6 +98,7 @@ impl ChangeGroup {
             action,
             resource_key: mut key,
             topic,
+            user,
             new_values: values,
             old_values,
             partitions,
@@ -105,7 +108,7 @@ impl ChangeGroup {
             key = format!("{key}-{partition}");
         }
         let defaults = BTreeMap::new();
-        ChangeDescription { action, key, topic, text, values, before: old_values, defaults }
+        ChangeDescription { action, key, topic, user, text, values, before: old_values, defaults }
     }
 
     fn format_text(&self) -> String {

@@ -2,7 +2,9 @@
 
 use super::ChangeDescriber;
 use super::change_group::ChangeGroup;
-use super::resource_name_format::{config_key, id, mechanism, quota_key, resource_type};
+use super::resource_name_format::{
+    config_key, id, mechanism, quota_key, quota_user, resource_type,
+};
 use crate::base::features::{self, METADATA_VERSION};
 use crate::base::ids::{BrokerId, ConfigKind, ConfigResource};
 use crate::image::QuotaEntity;
@@ -218,8 +220,9 @@ impl ChangeDescriber<'_, '_> {
 
     fn add_credential(&mut self, action: &'static str, user: &str, code: i8, article: &str) {
         let mechanism = mechanism(code);
-        let text = format!("{user} has {article} {mechanism} password");
-        self.set_text(action, &format!("{mechanism}:{user}"), text);
+        let group = self.get_or_add_group(action, &format!("{mechanism}:{user}"));
+        group.text = format!("{user} has {article} {mechanism} password");
+        group.user = Some(format!("User:{user}"));
     }
 
     /// Adds a configuration value. The configuration of a new topic is part of its creation.
@@ -289,6 +292,7 @@ impl ChangeDescriber<'_, '_> {
         let group = self.get_or_add_group(action, &entity_key);
         group.new_values.insert(key.to_owned(), value.map(|value| value.to_string()));
         group.text = entity_key;
+        group.user = quota_user(entity).map(|user| format!("User:{user}"));
         group
     }
 
@@ -300,6 +304,7 @@ impl ChangeDescriber<'_, '_> {
     pub(super) fn add_acl(&mut self, action: &'static str, entry: &AccessControlEntryRecord) {
         let group = self.get_or_add_group(action, &id(entry.id));
         group.text = acls::ReadableAcl(entry).to_string();
+        group.user = Some(entry.principal.clone());
         group.topic = (entry.resource_type == acls::TOPIC).then(|| entry.resource_name.clone());
     }
 }

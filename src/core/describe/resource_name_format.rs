@@ -39,6 +39,11 @@ pub fn quota_key(QuotaEntity(parts): &QuotaEntity) -> String {
     parts.iter().map(part).collect::<Vec<_>>().join(",")
 }
 
+/// The user whom an entity with quotas names.
+pub fn quota_user(QuotaEntity(parts): &QuotaEntity) -> Option<&str> {
+    parts.iter().find(|(kind, _)| kind == QuotaEntity::USER)?.1.as_deref()
+}
+
 /// Other commas stay as they are, for example those in the subject of a certificate.
 fn is_ambiguous_name(name: &str) -> bool {
     let begins_part = |text: &str| {

@@ -46,7 +46,7 @@ pub(crate) use topic_values::BrokerDefaultsCache;
 /// The beginning of the keys of rules.
 pub(crate) const RULE_PREFIX: &str = POLICY_PREFIXES[0];
 /// The beginning of the keys of topics that are protected by name.
-pub(crate) const PROTECTED_PREFIX: &str = POLICY_PREFIXES[1];
+pub const PROTECTED_PREFIX: &str = POLICY_PREFIXES[1];
 /// The name of the protection by name in metrics and in the log. No rule can have it.
 pub const PROTECTED_BY_NAME: &str = "(protected)";
 /// The warning for a migration to Apache's controllers.

@@ -59,7 +59,7 @@ pub struct StoredFeatureRow {
     pub commands: &'static str,
     /// Whether controllers describe its keys among the defaults for all brokers, as they do for what an operator has requested.
     pub is_described: bool,
-    /// Whether `yakt restore --configs` brings it back. An operation belongs to the time of the backup.
+    /// Whether `yakt restore` brings it back. An operation belongs to its time.
     pub is_restored: bool,
     /// Whether `yakt hand-back` deletes it. Apache's controllers ignore it, and it would take effect again after a later
     /// migration to YAKt.

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::block_on_multi_thread;
 use super::cluster_args::ConnectionArgs;
+use super::history_filters::{FILTERS_HEADING, RequestFilterArgs, query_string};
 use super::history_source::{ConsistencyArgs, HistorySource, print_warning};
 use super::log_start::LogStartCheck;
 use super::stdout_lines::{Lines, wait_until_closed};
@@ -17,6 +18,7 @@ use crate::client::cluster_address::ClusterAddress;
 use crate::client::http_client::HttpClient;
 use crate::client::kafka_client::BootstrapControllers;
 use crate::http::{ChangeFilter, OffsetOrTime, audit_entries};
+use yakt_core::base::text::escaping::quote_shell_argument;
 use yakt_core::base::time_and_random::utc;
 use yakt_core::describe::ResourceNames;
 use yakt_core::describe::resource_names::{ReplayedNames, UNKNOWN_NAMES_WARNING};
@@ -55,35 +57,19 @@ pub(super) struct TailArgs {
 }
 
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "Filters (a* matches a prefix, *a* a part)")]
+#[command(next_help_heading = FILTERS_HEADING)]
 struct FilterArgs {
-    /// Only these actions, like topic.delete or config.
-    #[arg(long, value_name = "ACTION,...")]
-    action: Option<String>,
     /// Only changes of this topic.
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
+    /// Only changes of the ACLs, quotas and passwords of this user.
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
     /// Only changes of the resource with this key, like broker:101.
     #[arg(long)]
     key: Option<String>,
-    /// Only changes by this principal, like User:alice.
-    #[arg(long, value_name = "NAME")]
-    principal: Option<String>,
-    /// Only changes by this client id.
-    #[arg(long, value_name = "ID")]
-    client: Option<String>,
-    /// Only changes from this address.
-    #[arg(long, value_name = "ADDRESS")]
-    host: Option<String>,
-    /// Only changes by this API, like DeleteTopics; HTTP; or yakt.
-    #[arg(long, value_name = "NAME")]
-    api: Option<String>,
-    /// Only changes by users and their programs, or only those by brokers and controllers.
-    #[arg(long, value_name = "WHO", value_parser = ["people", "cluster"])]
-    by: Option<String>,
-    /// Only entries that contain this text.
-    #[arg(short = 'q', long, value_name = "TEXT")]
-    search: Option<String>,
+    #[command(flatten)]
+    requests: RequestFilterArgs,
     /// Include frequent changes made by brokers, for example of the ISR.
     #[arg(long)]
     routine: bool,
@@ -92,37 +78,28 @@ struct FilterArgs {
 impl FilterArgs {
     /// The parameters of `/v1/audit`.
     fn parameters(&self) -> impl Iterator<Item = (&'static str, &str)> {
-        let Self {
-            action,
-            topic,
-            key,
-            principal,
-            client,
-            host,
-            api,
-            by: author_kind,
-            search,
-            routine,
-        } = self;
-        let all_parameters = [
-            ("action", action),
-            ("topic", topic),
-            ("key", key),
-            ("principal", principal),
-            ("client", client),
-            ("host", host),
-            ("api", api),
-            ("by", author_kind),
-            ("q", search),
-        ];
-        let present_parameters =
-            all_parameters.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)));
+        let Self { topic, user, key, requests, routine } = self;
+        let objects = [("topic", topic), ("user", user), ("key", key)].into_iter();
+        let objects = objects.filter_map(|(name, value)| Some((name, value.as_deref()?)));
         // All releases know this name.
-        present_parameters.chain(routine.then_some(("routine", "true")))
+        objects.chain(requests.parameters()).chain(routine.then_some(("routine", "true")))
     }
 
     fn query(&self) -> String {
-        form_urlencoded::Serializer::new(String::new()).extend_pairs(self.parameters()).finish()
+        query_string(self.parameters())
+    }
+}
+
+impl TailArgs {
+    /// The beginning of a `yakt restore` for the same cluster. That command takes no directory.
+    fn restore_command(&self) -> String {
+        let cluster = match (&self.at, &self.config) {
+            (Some(at), _) if std::path::Path::new(at).is_dir() => " -c FILE".to_owned(),
+            (Some(at), _) => format!(" {}", quote_shell_argument(at)),
+            (None, Some(file)) => format!(" -c {}", quote_shell_argument(file)),
+            (None, None) => String::new(),
+        };
+        format!("yakt restore{cluster}{}", self.connection.arguments_text())
     }
 }
 
@@ -141,7 +118,8 @@ pub(super) fn run_tail(args: &TailArgs) -> anyhow::Result<()> {
     }
     let args = &args;
     args.since.iter().chain(&args.until).for_each(TimeOption::print_instant_of_local_time);
-    let mut printer = Printer { stdout_lines: Lines::new(), is_json: args.json };
+    let mut printer =
+        Printer { stdout_lines: Lines::new(), is_json: args.json, undo: UndoHint::None };
     let addresses = args.connection.bootstrap_controller.as_deref();
     let location = args.at.as_deref().or(args.config.as_deref()).or(addresses);
     match block_on_multi_thread(HistorySource::open(
@@ -149,7 +127,10 @@ pub(super) fn run_tail(args: &TailArgs) -> anyhow::Result<()> {
         args.connection.command_config(),
         args.consistency,
     ))?? {
-        HistorySource::Http(client) => tail_node(args, &client, &mut printer),
+        HistorySource::Http(client) => {
+            printer.undo = UndoHint::Unexplained(args.restore_command());
+            tail_node(args, &client, &mut printer)
+        }
         HistorySource::Apache(controllers) => tail_apache(args, &controllers, &mut printer),
         HistorySource::Log(source) => {
             let result = tail_log(args, &source, &mut printer);
@@ -298,6 +279,16 @@ fn is_batch_before(batch: &Batch, position: OffsetOrTime) -> bool {
 struct Printer {
     stdout_lines: Lines,
     is_json: bool,
+    undo: UndoHint,
+}
+
+/// How the lines lead to `yakt restore`.
+enum UndoHint {
+    /// The log is not that of a running quorum of YAKt.
+    None,
+    /// The beginning of the command, which is printed once.
+    Unexplained(String),
+    Explained,
 }
 
 impl Printer {
@@ -308,9 +299,10 @@ impl Printer {
         }
         let time = utc(entry["time"].as_i64().unwrap_or_default());
         let author = format_author(entry);
+        let undo = self.undo_suffix(entry)?;
         for change in entry["changes"].as_array().into_iter().flatten() {
             let text = change["text"].as_str().unwrap_or_default();
-            self.stdout_lines.write_line(format_args!("{time}  {author}{text}"))?;
+            self.stdout_lines.write_line(format_args!("{time}  {author}{text}{undo}"))?;
         }
         // Nodes of older releases send only the first changes of an entry.
         match entry["more"].as_u64() {
@@ -319,6 +311,22 @@ impl Printer {
                 .stdout_lines
                 .write_line(format_args!("{time}  {author}{omitted_count} more changes")),
         }
+    }
+
+    fn undo_suffix(&mut self, entry: &Value) -> anyhow::Result<String> {
+        if entry["can_be_undone"] != true || matches!(self.undo, UndoHint::None) {
+            return Ok(String::new());
+        }
+        let option = format!("--request {}", entry["offset"]);
+        if let UndoHint::Unexplained(command) =
+            std::mem::replace(&mut self.undo, UndoHint::Explained)
+        {
+            self.stdout_lines.flush()?;
+            print_warning(&format!(
+                "to see how a request can be undone, name it as in: {command} {option}"
+            ));
+        }
+        Ok(format!("  [{option}]"))
     }
 }
 

@@ -146,7 +146,7 @@ impl BootstrapControllers {
     }
 }
 
-async fn check_cluster_id(http: &HttpClient, expected: &str) -> Result<()> {
+pub(crate) async fn check_cluster_id(http: &HttpClient, expected: &str) -> Result<()> {
     let cluster = http.request_json(Method::GET, "/v1/cluster?consistent=false").await?;
     let id = cluster["cluster_id"].as_str().unwrap_or_default();
     ensure!(

@@ -243,12 +243,17 @@ pub fn three_voter_configs() -> ([String; 3], [String; 3]) {
 
 /// A request with the header of flexible versions.
 pub fn encode_request<R: Request>(request: &R, version: i16) -> Bytes {
+    encode_request_of("broker", request, version)
+}
+
+/// Works like [`encode_request`], with this client id.
+pub fn encode_request_of<R: Request>(client_id: &str, request: &R, version: i16) -> Bytes {
     let mut frame = BytesMut::new();
     frame.put_i16(R::KEY);
     frame.put_i16(version);
     frame.put_i32(1); // correlation id
-    frame.put_i16(6);
-    frame.put_slice(b"broker"); // client id
+    frame.put_i16(client_id.len() as i16);
+    frame.put_slice(client_id.as_bytes());
     frame.put_u8(0); // no tags
     request.encode(&mut frame, version).unwrap();
     frame.freeze()

@@ -136,6 +136,8 @@ class StoredState:
     def restore_old_backup(self) -> None:
         """The backup of the old release brings the protection back, to the new place."""
         self.command(self.new_program, "policy", "--unprotect", PROTECTED_TOPIC, "--yes")
-        self.command(self.new_program, "restore", "--from", self.backups, "--configs", "--yes")
+        options = ["--from", self.backups, "--topic", PROTECTED_TOPIC, "--configs"]
+        code = self.command(self.new_program, "restore", *options).split()[-1]
+        self.command(self.new_program, "restore", *options, "--confirm", code)
         self.wait_for_place(OWN_RESOURCE)
         self.check()

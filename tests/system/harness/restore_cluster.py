@@ -27,7 +27,9 @@ class RestoreCluster(StockCluster):
             clients.delete_topic(running, topic)
 
     def restore(self, *options: str) -> str:
-        return self.yakt("restore", self.at_controllers, "--from", "backups", "--yes", *options)
+        """Carries out the plan for the newest backup."""
+        command = ["restore", self.at_controllers, "--from", "backups", *options]
+        return self.yakt(*command, "--confirm", self.yakt(*command).split()[-1])
 
     def strays(self, id: int, *options: str) -> str:
         """Restores what it lists, and returns all that it prints."""

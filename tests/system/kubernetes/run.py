@@ -50,14 +50,14 @@ class Release(Namespace):
 
 
 def restore_with_code(release: Release) -> None:
-    """Follows the manual for a restore that shortens a retention."""
-    create, *_ = cluster.section("kubernetes.md", RESTORE)[0].commands()
-    release.run(create.text)
-    read_code = lambda: re.search(r"--confirm (\d+-\w+)", release.run("kubectl logs job/restore", status=None))
-    code = release.wait_until("the job prints a code", read_code)[1]
+    """Follows the manual: one job shows the plan, and a second one carries it out."""
+    release.follow(RESTORE, edit=lambda command: command.replace("kubectl delete job restore", "true"))
+    code = re.findall(r"--confirm (\d+-\w+)", release.run("kubectl logs job/restore"))[0]
     assert release.ask("/v1/topics/numbers")["config"] == {"retention.ms": "888888888"}
     release.run("kubectl delete job restore")
-    release.follow(RESTORE, edit=lambda command: command.replace("--yes", f"--confirm={code}"))
+    create, wait, _, delete = cluster.section("kubernetes.md", RESTORE)[0].commands()
+    for command in (create.text.replace("--configs]", f"--configs, --confirm={code}]"), wait.text, delete.text):
+        release.run(command)
 
 
 def recovery(release: Release) -> None:
@@ -69,9 +69,6 @@ def recovery(release: Release) -> None:
     alter = f"{TOOL}configs.sh --bootstrap-server kafka:9092 --alter --topic numbers --add-config"
     release.run(f"{alter} retention.ms=777777777")
     release.follow("Back up")
-    release.run(f"{alter} retention.ms=666666666")
-    release.follow(RESTORE)
-    assert release.ask("/v1/topics/numbers")["config"] == {"retention.ms": "777777777"}
     release.run(f"{alter} retention.ms=888888888")
     restore_with_code(release)
     assert release.ask("/v1/topics/numbers")["config"] == {"retention.ms": "777777777"}

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use super::protection::{AppliedValue, UnsafeChange, needed_cleanup_policy, protected_keys};
 use super::values::{CLEANUP_POLICY, PolicyValue};
 use crate::base::ids::{BrokerId, ConfigKind, ConfigResource};
-use crate::image::{Image, TopicView};
+use crate::image::{Image, PartitionView, TopicView};
 use crate::rules::configs::broker_values::dynamic_value;
 use crate::rules::configs::config_keys::{self, ConfigKey, TOPIC};
 use crate::rules::configs::{MIN_INSYNC_REPLICAS, UNCLEAN_LEADER_ELECTION_ENABLE};
@@ -46,6 +46,15 @@ impl InheritedValues {
     pub fn of(image: &Image, files: &NodeFiles) -> Self {
         let mut brokers: BTreeSet<_> = image.brokers().map(|broker| broker.id).collect();
         image.partitions().for_each(|partition| brokers.extend(partition.replicas().iter()));
+        Self::of_brokers(brokers, image, files)
+    }
+
+    /// Those of the same brokers under the configurations of another image. It reads no partitions.
+    pub fn under(&self, image: &Image, files: &NodeFiles) -> Self {
+        Self::of_brokers(self.0.keys().copied().collect(), image, files)
+    }
+
+    fn of_brokers(brokers: BTreeSet<BrokerId>, image: &Image, files: &NodeFiles) -> Self {
         let values =
             |broker| KEYS.iter().map(|key| inherited_value(image, files, key, broker)).collect();
         Self(brokers.into_iter().map(|broker| (broker, values(broker))).collect())
@@ -85,13 +94,106 @@ pub struct ConfigState<'a> {
     pub inherited: &'a InheritedValues,
 }
 
-impl ConfigState<'_> {
-    fn own_values(&self, resource: &ConfigResource) -> Vec<Option<AppliedValue>> {
-        let config = self.topics.config(resource);
+/// The values of one topic in one state, in the order of [`KEYS`].
+struct KeepingValues<'a> {
+    own: Vec<Option<AppliedValue>>,
+    inherited: &'a InheritedValues,
+}
+
+impl<'a> ConfigState<'a> {
+    fn values_of(self, topic: &str) -> KeepingValues<'a> {
+        let config = self.topics.config(&ConfigResource::topic(topic));
         let value =
             |key| Some(AppliedValue::Known(PolicyValue::new(key, config?.get(key.name)?), None));
-        KEYS.iter().copied().map(value).collect()
+        KeepingValues { own: KEYS.iter().copied().map(value).collect(), inherited: self.inherited }
     }
+}
+
+impl KeepingValues<'_> {
+    fn on_broker(&self, broker: BrokerId) -> Vec<&AppliedValue> {
+        let values = self.own.iter().zip(self.inherited.0.get(&broker).into_iter().flatten());
+        values.map(|(own, inherited)| own.as_ref().unwrap_or(inherited)).collect()
+    }
+}
+
+fn value_of<'a>(values: &[&'a AppliedValue], name: &str) -> Option<&'a AppliedValue> {
+    KEYS.iter().zip(values).find(|(key, _)| key.name == name).map(|(_, value)| *value)
+}
+
+/// Whether a key has an effect under the cleanup policy among these values; `None` if that is unknown.
+fn has_effect(key: &str, values: &[&AppliedValue]) -> Option<bool> {
+    match (needed_cleanup_policy(key), value_of(values, CLEANUP_POLICY)) {
+        (None, _) => Some(true),
+        (Some(needed), Some(AppliedValue::Known(policy, _))) => Some(policy.has_element(needed)),
+        (Some(_), _) => None,
+    }
+}
+
+/// The brokers that have a replica of this topic.
+pub fn replica_brokers(topic: TopicView<'_>) -> BTreeSet<BrokerId> {
+    let mut brokers = BTreeSet::new();
+    topic.partitions().for_each(|partition| brokers.extend(partition.replicas().iter().copied()));
+    brokers
+}
+
+/// The topic keys whose values say, together with that of this key, which records are kept.
+pub fn coupled_keys(name: &str) -> impl Iterator<Item = &'static str> {
+    let is_coupled = move |other: &&str| match name {
+        CLEANUP_POLICY => needed_cleanup_policy(other).is_some(),
+        _ => *other == CLEANUP_POLICY && needed_cleanup_policy(name).is_some(),
+    };
+    KEYS.iter().map(|key| key.name).filter(is_coupled)
+}
+
+/// Whether one of these brokers can lose a record of the topic in `state` that it keeps in both of the `references`.
+pub fn loses_more_than_both(
+    topic: &str,
+    brokers: impl IntoIterator<Item = BrokerId>,
+    state: ConfigState<'_>,
+    references: [ConfigState<'_>; 2],
+) -> bool {
+    let (values, references) = (state.values_of(topic), references.map(|it| it.values_of(topic)));
+    brokers.into_iter().any(|broker| {
+        let values = values.on_broker(broker);
+        let references = references.each_ref().map(|it| it.on_broker(broker));
+        // The policy deletes records only through the other keys.
+        let mut keys = KEYS.iter().enumerate().filter(|(_, key)| key.name != CLEANUP_POLICY);
+        !references.contains(&values)
+            && keys.any(|(index, key)| {
+                let effect = has_effect(key.name, &values);
+                let loses_as_much = |reference: &Vec<&AppliedValue>| {
+                    [Some(true), effect].contains(&has_effect(key.name, reference))
+                        && judge_change(key, reference[index], values[index]).is_none()
+                };
+                effect != Some(false) && !references.iter().any(loses_as_much)
+            })
+    })
+}
+
+/// The number of partitions whose ISR is too small for a higher `min.insync.replicas` in `after`. An unknown value can
+/// be any.
+pub fn count_stopped_partitions(
+    topic: TopicView<'_>,
+    before: ConfigState<'_>,
+    after: ConfigState<'_>,
+) -> usize {
+    let values = [before, after].map(|state| state.values_of(topic.name()));
+    let degraded = topic.partitions().filter(|it| it.isr().len() < it.replica_count());
+    let is_stopped = |partition: &PartitionView<'_>| {
+        let Some(broker) = partition.leader().or_else(|| partition.replicas().first().copied())
+        else {
+            return false;
+        };
+        let [old, new] = values.each_ref().map(|it| it.on_broker(broker));
+        let [old, new] = [&old, &new].map(|values| value_of(values, MIN_INSYNC_REPLICAS));
+        let number = |value: Option<&AppliedValue>| match value {
+            Some(AppliedValue::Known(PolicyValue::Number(number), _)) => Some(*number as usize),
+            _ => None,
+        };
+        let required_before = number(old).unwrap_or(0).max(partition.isr().len());
+        old != new && number(new).unwrap_or(usize::MAX) > required_before
+    };
+    degraded.filter(is_stopped).count()
 }
 
 /// A change of an effective value with which a topic can lose records.
@@ -109,22 +211,11 @@ pub fn find_record_losses(
     before: ConfigState<'_>,
     after: ConfigState<'_>,
 ) -> Vec<RecordLoss> {
-    let resource = ConfigResource::topic(topic.name());
-    let (own_before, own_after) = (before.own_values(&resource), after.own_values(&resource));
-    let mut brokers = BTreeSet::new();
-    topic.partitions().for_each(|partition| brokers.extend(partition.replicas().iter().copied()));
+    let values = [before, after].map(|state| state.values_of(topic.name()));
     let mut losses: Vec<RecordLoss> = Vec::new();
-    for broker in brokers {
-        let [old_values, new_values] =
-            [(&own_before, before), (&own_after, after)].map(|(own, state)| {
-                let values = own.iter().zip(state.inherited.0.get(&broker).into_iter().flatten());
-                values.map(|(own, inherited)| own.as_ref().unwrap_or(inherited)).collect::<Vec<_>>()
-            });
-        let new_policy = KEYS.iter().zip(&new_values).find(|(key, _)| key.name == CLEANUP_POLICY);
-        let has_effect = |key: &str| match (needed_cleanup_policy(key), new_policy) {
-            (Some(needed), Some((_, AppliedValue::Known(policy, _)))) => policy.has_element(needed),
-            _ => true,
-        };
+    for broker in replica_brokers(topic) {
+        let [old_values, new_values] = values.each_ref().map(|it| it.on_broker(broker));
+        let has_effect = |key: &str| has_effect(key, &new_values) != Some(false);
         for ((key, old), new) in KEYS.iter().zip(old_values).zip(&new_values) {
             if old != *new && has_effect(key.name) && losses.iter().all(|loss| loss.key != key.name)
             {

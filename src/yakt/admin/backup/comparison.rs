@@ -1,21 +1,24 @@
 //! Reads an earlier state, the current one, and what a restore must know of the log between them.
 
-use std::collections::BTreeSet;
-
 use anyhow::{Context, Result, bail, ensure};
 
 use super::deleted_topics::DeletedTopics;
 use super::fetch_cluster_state::{ChangeObserver, ClusterState, ReadFrom};
 use crate::client::kafka_client::BootstrapControllers;
-use yakt_core::base::ids::{Epoch, Millis, Offset, Stamp};
+use yakt_core::base::ids::{ConfigKind, ConfigResource, Millis, Offset, Stamp};
 use yakt_core::base::time_and_random::utc;
-use yakt_core::image::{ChangedObject, Image, ObjectKinds};
+use yakt_core::image::Image;
+use yakt_core::records::batch::Batch;
+use yakt_core::records::{ConfigRecord, Record};
+use yakt_core::rules::stored_state::{OWN_RESOURCE, StoredFeature, StoredState};
 
 /// A state in the history: the last one that ends at this offset or time, or before it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum HistoryMoment {
     Offset(Offset),
     Time(Millis),
+    /// The last one before this time, or the first state of a cluster that is younger.
+    Before(Millis),
 }
 
 impl HistoryMoment {
@@ -23,6 +26,7 @@ impl HistoryMoment {
         match self {
             Self::Offset(offset) => state.offset <= offset,
             Self::Time(time) => state.time <= time,
+            Self::Before(time) => state.time < time,
         }
     }
 }
@@ -39,11 +43,30 @@ pub(crate) struct Comparison {
     /// The state for which the plan of a confirmation code was made, if the log still has it.
     pub(crate) at_plan: Option<Image>,
     pub(crate) deleted_topics: DeletedTopics,
-    /// The users that have got another password since the earlier state. `None`: the log since then has a gap.
-    pub(crate) users_with_new_password: Option<BTreeSet<String>>,
+    /// The records about settings and topics since the earlier state, with their offsets. After a backup, the first
+    /// ones can be missing.
+    pub(crate) later_records: Vec<(Offset, Record)>,
 }
 
 impl Comparison {
+    /// The comparison of a state with itself, for topics that return as they were at their deletion.
+    pub(crate) fn of_deletions(state: ClusterState, deleted_topics: DeletedTopics) -> Self {
+        let ClusterState { cluster_id, image, .. } = state;
+        let (earlier, later_records) = (image.clone(), Vec::new());
+        Self { cluster_id, earlier, current: image, at_plan: None, deleted_topics, later_records }
+    }
+
+    /// Each change of a key of brokers since the earlier state.
+    pub(crate) fn changed_broker_keys(&self) -> impl Iterator<Item = (ConfigResource, &str)> {
+        self.later_records.iter().filter_map(|(_, record)| {
+            let Record::Config(config) = record else { return None };
+            let kind = ConfigKind::from_code(config.resource_type)?;
+            let resource = ConfigResource { kind, name: config.resource_name.clone() };
+            (kind == ConfigKind::Broker && resource != *OWN_RESOURCE)
+                .then_some((resource, &*config.name))
+        })
+    }
+
     /// Fetches only the changes since a backup. `plan_offset` is the end offset of [`Self::at_plan`].
     pub(crate) async fn with_backup(
         controllers: &BootstrapControllers,
@@ -56,10 +79,11 @@ impl Comparison {
         Ok(changes.into_comparison(backup.image.clone(), current))
     }
 
-    /// Reads the log after the newest snapshot, and the whole history only if the moment is older.
+    /// Reads the log after the newest snapshot, and the whole history only if the moment is older. `option` has named it.
     pub(crate) async fn with_moment(
         controllers: &BootstrapControllers,
         moment: HistoryMoment,
+        option: &str,
         plan_offset: Option<Offset>,
     ) -> Result<Self> {
         let mut oldest = Stamp::default();
@@ -76,13 +100,13 @@ impl Comparison {
                 );
             }
             oldest = changes.oldest.unwrap_or(end);
-            if moment.includes(oldest) {
+            if moment.includes(oldest) || changes.earlier.is_some() {
                 let earlier = changes.earlier.take().unwrap_or_else(|| current.image.clone());
                 return Ok(changes.into_comparison(earlier, current));
             }
         }
         bail!(
-            "the history does not have that moment: its oldest state is at offset {} ({}). Use --at {0}, or name a \
+            "the history does not have that moment: its oldest state is at offset {} ({}). Use {option} {0}, or name a \
              backup with --from",
             oldest.offset,
             utc(oldest.time)
@@ -101,18 +125,13 @@ struct LaterChanges {
     plan_offset: Option<Offset>,
     at_plan: Option<Image>,
     deleted_topics: DeletedTopics,
-    users_with_new_password: BTreeSet<String>,
-    /// Up to here, every batch since the earlier state was seen.
-    seen_end: Option<(Offset, Epoch)>,
-}
-
-fn log_position(image: &Image) -> (Offset, Epoch) {
-    (image.end_offset(), image.last_epoch())
+    later_records: Vec<(Offset, Record)>,
+    /// Whether the first batch of the log was read.
+    has_log_start: bool,
 }
 
 impl LaterChanges {
     fn begin_at(&mut self, earlier: &Image) {
-        self.seen_end = Some(log_position(earlier));
         self.earlier = Some(earlier.visible().clone());
     }
 
@@ -136,16 +155,13 @@ impl LaterChanges {
         let ClusterState { cluster_id, image: current, .. } = current;
         self.note_state(&current);
         self.deleted_topics.note_last_state(&current);
-        let has_gap = self.seen_end.is_some_and(|(offset, epoch)| {
-            offset < current.end_offset() || epoch < current.last_epoch()
-        });
         Comparison {
             cluster_id,
             earlier,
             current,
             at_plan: self.at_plan,
             deleted_topics: self.deleted_topics,
-            users_with_new_password: (!has_gap).then_some(self.users_with_new_password),
+            later_records: self.later_records,
         }
     }
 }
@@ -153,30 +169,50 @@ impl LaterChanges {
 impl ChangeObserver for LaterChanges {
     fn on_batch(&mut self, image_before: &Image, image_after: &Image) {
         self.note_state(image_before);
+        self.has_log_start |= image_before.end_offset() == 0;
         if let (Some(moment), None) = (self.moment, &self.earlier) {
             let mut states = [image_before, image_after].into_iter();
             let first_state =
                 states.find(|image| image.visible().features().metadata_version().is_some());
             self.oldest = self.oldest.or_else(|| first_state.map(end_of));
             let Some(oldest) = self.oldest else { return };
+            let is_before_cluster =
+                self.has_log_start && matches!(moment, HistoryMoment::Before(_));
             if moment.includes(oldest) && !moment.includes(end_of(image_after)) {
                 self.begin_at(image_before);
+            } else if !moment.includes(oldest) && is_before_cluster {
+                return self.begin_at(image_after);
             }
         }
-        let Some(earlier) = &self.earlier else { return };
-        self.deleted_topics.on_batch(image_before, image_after);
-        if self.seen_end == Some(log_position(image_before)) {
-            self.seen_end = Some(log_position(image_after));
+        if self.earlier.is_some() {
+            self.deleted_topics.on_batch(image_before, image_after);
         }
-        for change in
-            image_after.changed_since(image_before.end_offset() - 1, ObjectKinds::CREDENTIAL)
-        {
-            let ChangedObject::Credential(credential) = change.what else { continue };
-            let old_credential = earlier.scram_credential(credential.mechanism, &credential.name);
-            if old_credential.is_none_or(|old_credential| old_credential.value != *credential) {
-                self.users_with_new_password.insert(credential.name.clone());
+    }
+
+    fn on_records(&mut self, batch: &Batch, image_after: &Image) -> Result<()> {
+        if self.earlier.as_ref().is_none_or(|it| it.end_offset() == image_after.end_offset()) {
+            return Ok(());
+        }
+        for (offset, mut record) in (batch.base_offset()..).zip(batch.decode()?) {
+            match &mut record {
+                // Two records move a key of YAKt's own state to its place, and change nothing.
+                Record::Config(config) if is_stored_state(config) => {
+                    config.value =
+                        StoredState::of(image_after).get(&config.name).map(str::to_owned);
+                }
+                Record::Config(_)
+                | Record::Topic(_)
+                | Record::RemoveTopic(_)
+                | Record::AccessControlEntry(_)
+                | Record::RemoveAccessControlEntry(_)
+                | Record::ClientQuota(_)
+                | Record::UserScramCredential(_)
+                | Record::RemoveUserScramCredential(_) => {}
+                _ => continue,
             }
+            self.later_records.push((offset, record));
         }
+        Ok(())
     }
 
     fn reset(&mut self) {
@@ -186,4 +222,9 @@ impl ChangeObserver for LaterChanges {
             self.begin_at(&backup);
         }
     }
+}
+
+fn is_stored_state(config: &ConfigRecord) -> bool {
+    config.resource_type == ConfigKind::Broker as i8
+        && StoredFeature::of_key(&config.name).is_some()
 }

@@ -55,6 +55,10 @@ pub(crate) enum ReadFrom<'a> {
 pub(crate) trait ChangeObserver {
     /// One batch has led from `image_before` to `image_after`.
     fn on_batch(&mut self, image_before: &Image, image_after: &Image);
+    /// Follows `on_batch`, for an observer that needs the single records.
+    fn on_records(&mut self, _batch: &Batch, _image_after: &Image) -> Result<()> {
+        Ok(())
+    }
     /// The next change does not follow the last one.
     fn reset(&mut self);
 }
@@ -197,6 +201,7 @@ impl<'a> ClusterStateReader<'a> {
             apply_result.with_context(|| format!("the batch at {}", batch.base_offset()))?;
             if let Some((observer, image_before)) = observer_and_image {
                 observer.on_batch(&image_before, &self.image);
+                observer.on_records(batch, &self.image)?;
             }
         }
         let end = self.image.end_offset();

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use super::plan_text::format_list;
 use crate::admin::backup::backup_directory::Backup;
 use crate::admin::backup::comparison::Comparison;
-use crate::cli::print_line;
 use crate::format::meta_properties::date;
 use yakt_core::base::text::escaping::quote_shell_argument;
 use yakt_core::describe::{ChangeDescription, diff_states};
@@ -36,7 +35,7 @@ pub(super) fn newest_backup_with_topics<'a>(
 }
 
 /// What only an older backup has.
-pub(super) struct OlderObjects<'a> {
+struct OlderObjects<'a> {
     backup: &'a Backup,
     topics: BTreeSet<String>,
     /// Everything in words.
@@ -44,7 +43,7 @@ pub(super) struct OlderObjects<'a> {
 }
 
 impl OlderObjects<'_> {
-    pub(super) fn format_listing(&self) -> String {
+    fn format_listing(&self) -> Vec<String> {
         let directory = self.backup.directory.display();
         let creation_date = date(self.backup.taken);
         let title = format!("Deleted earlier, and still in {directory}, taken {creation_date}:");
@@ -57,17 +56,14 @@ impl OlderObjects<'_> {
         };
         let mut lines = format_list(&title, &self.descriptions);
         lines.push(hint);
-        lines.join("\n")
+        lines
     }
 }
 
-/// What the backups before the newest have, and neither a newer one nor the cluster, the newest backup first.
-pub(super) fn find_older_objects<'a>(
-    backups: &'a [Backup],
-    comparison: &Comparison,
-) -> anyhow::Result<Vec<OlderObjects<'a>>> {
+/// Lists what the backups before the newest have, and neither a newer one nor the cluster, the newest backup first.
+pub(super) fn find_older_objects(backups: &[Backup], comparison: &Comparison) -> Vec<String> {
     let mut known_objects = BTreeSet::new();
-    let mut older_backups = Vec::new();
+    let mut lines = Vec::new();
     let mut newer_image = comparison.earlier.clone();
     for pair in backups.windows(2) {
         let backup = &pair[1];
@@ -77,7 +73,7 @@ pub(super) fn find_older_objects<'a>(
         let backup_image = match backup.state() {
             Ok(state) => state.image,
             Err(error) => {
-                print_line(&format!("Warning: skipped a backup: {error:#}."))?;
+                lines.push(format!("Warning: skipped a backup: {error:#}."));
                 continue;
             }
         };
@@ -102,9 +98,9 @@ pub(super) fn find_older_objects<'a>(
             texts.push(acl.or_else(|| text.strip_prefix("deleted ")).unwrap_or(&text).to_owned());
         }
         if !texts.is_empty() {
-            older_backups.push(OlderObjects { backup, topics, descriptions: texts });
+            lines.extend(OlderObjects { backup, topics, descriptions: texts }.format_listing());
         }
         newer_image = backup_image;
     }
-    Ok(older_backups)
+    lines
 }

@@ -1,14 +1,14 @@
 // Who changed what, found by kind, user, topic and time, as far back as this node's log reaches.
 
 import { filter, go, link } from "./address.js";
-import { Changes, canBeUndone, reason, useAudit, What } from "./changes_list.js";
+import { Changes, reason, useAudit, What } from "./changes_list.js";
 import { Differences, useDifferences } from "./difference.js";
 import { exactly, tool, who } from "./format.js";
 import { Pages, useCursor } from "./paging.js";
 import { Answer, Chips, Field } from "./parts.js";
 import { html, useAddress } from "./request.js";
 import { useTypedTime } from "./time_field.js";
-import { Undo } from "./undo.js";
+import { Undo, UndoRequest } from "./undo.js";
 
 const ENTRIES = 200;
 
@@ -73,9 +73,8 @@ export function AllChanges() {
       <label class="tick"><input type="checkbox" checked=${query.get("routine") === "true"}
         onChange=${(/** @type {any} */ event) => filter({ routine: event.target.checked ? "true" : "" })} /> Include ISR changes</label>
     </form>
-    <${Undo} about="How to undo changes of settings, ACLs, quotas and users" offset="OFFSET">
-      <p class="note">Each such change below names its offset. <code>--at</code> also takes a time with its zone, such as${" "}
-        <code>2026-12-21T10:00:00+01:00</code>.</p>
+    <${Undo} about="How to undo all changes of one author" options="--since TIME --principal User:NAME">
+      It takes the filters of <code>yakt tail</code>, and a time with its zone, such as <code>2026-12-21T10:00:00+01:00</code>.
     <//>
     <${Answer} read=${wrong === "" ? read : { ...read, problem: { status: 400, text: wrong } }}>${(
       /** @type {any} */ it,
@@ -131,7 +130,7 @@ function ChangeDetails({ entry, part }) {
     </dl>
     <p class="pages"><button type="button" onClick=${() => go({ at: began.time - 1, hash: link("") })}>Show the state before</button>
       <button type="button" onClick=${() => go({ at: entry.time, hash: link("") })}>Show the state after</button></p>
-    ${entry.changes.some(canBeUndone) && html`<${Undo} about="How to undo it" offset=${began.offset} />`}
+    ${entry.can_be_undone && html`<details class="command"><summary>How to undo it</summary><${UndoRequest} offset=${entry.offset} /></details>`}
     <h2>Before and after</h2>
     <${Differences} ...${differences} />`;
 }

@@ -4,7 +4,7 @@ import { link } from "./address.js";
 import { exactly, number, setting, tool, when, who } from "./format.js";
 import { Answer, BrokerLink, TopicLink } from "./parts.js";
 import { html, useRead } from "./request.js";
-import { UndoCommand } from "./undo.js";
+import { UndoRequest } from "./undo.js";
 import { useState } from "./vendor/hooks.js";
 
 /** So many things that one request did are shown at first. */
@@ -36,6 +36,7 @@ const NO_REASON = "periodic task of the controller";
  * @property {number} epoch
  * @property {{ offset: number, time: number }} [began]  the first batch, if the event took several
  * @property {Change[]} changes
+ * @property {boolean} [can_be_undone]
  * @property {number} more
  */
 
@@ -61,7 +62,7 @@ const hasValues = (change) =>
 const hasOldValues = (change) => isSetting(change) || ["partition.move", "quorum.voters"].includes(change.action);
 
 /**
- * Whether `yakt restore --at` undoes it.
+ * Whether `yakt restore --at` may undo this difference.
  * @param {Change} change
  */
 export const canBeUndone = (change) => hasValues(change) || /^(acl|credential)\./.test(change.action);
@@ -150,8 +151,8 @@ export function What({ entry, hasUndo = true }) {
     ${reason(entry) !== null && html` <span class="why">(${reason(entry)})</span>`}
     ${shown.length < changes.length && html` <button type="button" class="more" onClick=${() => open(true)}>${label}</button>`}
     ${shown.length === changes.length && rest > 0 && html` <a href=${link("changes", String(entry.offset))}>and ${number(rest)} more</a>`}
-    ${hasUndo && changes.some(canBeUndone) && html` <button type="button" class="more" aria-expanded=${showsUndo} onClick=${() => showUndo(!showsUndo)}>(how to undo)</button>`}
-    ${showsUndo && html`<${UndoCommand} offset=${(entry.began ?? entry).offset} />`}`;
+    ${hasUndo && entry.can_be_undone && html` <button type="button" class="more" aria-expanded=${showsUndo} onClick=${() => showUndo(!showsUndo)}>(how to undo)</button>`}
+    ${showsUndo && html`<${UndoRequest} offset=${entry.offset} />`}`;
 }
 
 /**

@@ -69,7 +69,7 @@ function Between({ from, to }) {
       <a href=${link("changes", "", { from: start, ...(end && { to: end }) })}>changes</a>.</p>
     ${outageCount !== 0 && html`<${Differences} ...${outages} what="outage" />`}
     <${Differences} ...${others} none=${leaderCount === 0 ? "No differences." : "No other differences."} />
-    ${mayBeUndone && html`<${Undo} about="How to return settings, ACLs, quotas and users to the earlier moment" offset=${data.from.offset} />`}
+    ${mayBeUndone && html`<${Undo} about="How to return settings, ACLs, quotas and users to the earlier moment" options=${`--at ${data.from.offset}`}>The plan also undoes all later changes, whoever made them.<//>`}
     ${
       leaderCount !== outageCount &&
       html`<details class="command"><summary>${many(leaderCount ?? 0, "topic")} with another partition leader, or with none</summary>

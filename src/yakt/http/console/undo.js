@@ -2,14 +2,15 @@
 
 import { html } from "./request.js";
 
-/**
- * @param {{ offset: number | "OFFSET" }} props  offset: the first one to undo
- */
-export const UndoCommand = ({ offset }) => html`
-  <pre>yakt restore -c controller.properties --at ${offset}</pre>
-  <p class="note">The command only shows a plan. The plan returns settings, ACLs, quotas and users to their state before${" "}
-    offset ${offset}, so it also undoes later changes.</p>`;
+/** @param {{ options: string, children?: any }} props  children: what the plan does */
+const RestoreCommand = ({ options, children }) => html`
+  <pre>yakt restore -c controller.properties ${options}</pre>
+  <p class="note">The command only shows a plan. ${children}</p>`;
 
-/** @param {{ about: string, offset: number | "OFFSET", children?: any }} props */
-export const Undo = ({ about, offset, children }) => html`
-  <details class="command"><summary>${about}</summary><${UndoCommand} offset=${offset} />${children}</details>`;
+/** @param {{ offset: number }} props  offset: that of the request */
+export const UndoRequest = ({ offset }) => html`
+  <${RestoreCommand} options=${`--request ${offset}`}>The plan takes back this whole request, and leaves what was changed again since.<//>`;
+
+/** @param {{ about: string, options: string, children?: any }} props */
+export const Undo = ({ about, options, children }) => html`
+  <details class="command"><summary>${about}</summary><${RestoreCommand} options=${options}>${children}<//></details>`;

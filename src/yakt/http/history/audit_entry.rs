@@ -53,6 +53,10 @@ pub(crate) struct EntryJson {
     pub(super) records: u32,
     /// What they did.
     pub(crate) changes: Vec<ChangeDescription>,
+    /// true if `yakt restore --request OFFSET` can take back one of them; otherwise absent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    can_be_undone: bool,
     /// How many changes `fold` has left out; 0 without it.
     pub(super) more: usize,
     /// With `fold`, if the event took several batches: where and when the first one was written. `offset`, `time` and
@@ -135,6 +139,7 @@ impl EntryJson {
     ) -> Self {
         let summary = effects.as_ref().and_then(|effects| effects.summary(&changes));
         let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        let is_request = !matches!(origin.source, ChangeSource::BackgroundTask(_));
         if changes.len() > CHANGES_MAX {
             // The log has the change of a broker after those of its partitions. It must not be cut off.
             changes.sort_by_key(|change| change.action.starts_with("partition."));
@@ -151,6 +156,7 @@ impl EntryJson {
             because: cause,
             summary,
             records,
+            can_be_undone: is_request && changes.iter().any(ChangeDescription::can_be_undone),
             changes,
             more: 0,
             began: None,

@@ -12,6 +12,7 @@ use crate::http::extractors::parse_flag;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::HttpError;
 use yakt_core::base::ids::ApiKey;
+use yakt_core::base::text::name_pattern::NamePattern;
 use yakt_core::describe::{ACTIONS, ChangeAuthor, ChangeDescription, is_bookkeeping, is_routine};
 
 /// The APIs with which only brokers and controllers change metadata.
@@ -66,6 +67,8 @@ query_parameters! {
         action: Option<SelectedActions> = Text,
         /// Only changes of this topic.
         topic: Option<NamePattern> = Text,
+        /// Only changes of the ACLs, quotas and passwords of this user, like alice or User:alice.
+        user: Option<NamePattern> = Text,
         /// Only changes of the resource with this key.
         key: Option<NamePattern> = Text,
         /// Only entries that contain this text. An amount like 30 days or 1 GiB also finds the settings with this value.
@@ -202,25 +205,6 @@ impl Amount {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Deserialize)]
-#[serde(from = "String")]
-enum NamePattern {
-    Whole(String),
-    Prefix(String),
-    /// In lowercase.
-    Part(String),
-}
-
-impl From<String> for NamePattern {
-    fn from(pattern: String) -> Self {
-        let Some(prefix) = pattern.strip_suffix('*') else { return Self::Whole(pattern) };
-        match prefix.strip_prefix('*') {
-            Some(part) => Self::Part(part.to_lowercase()),
-            None => Self::Prefix(prefix.to_owned()),
-        }
-    }
-}
-
 impl ChangeFilter {
     /// The filter of a query string, for a log that is not read over HTTP.
     pub(crate) fn from_query(query: &str) -> anyhow::Result<Self> {
@@ -318,7 +302,7 @@ impl ChangeFilter {
 
     /// Whether only changes of certain topics or resources match.
     pub(crate) fn selects_resource(&self) -> bool {
-        self.what.topic.is_some() || self.what.key.is_some()
+        self.what.topic.is_some() || self.what.key.is_some() || self.what.user.is_some()
     }
 
     /// The entry, if it matches. If its changes contain the search text and its origin does not, it keeps that text, so
@@ -363,6 +347,9 @@ impl ActionFilter {
             && (self.action.is_some() || self.shows_routine() || !is_bookkeeping(change, author))
             && matches_pattern(&self.key, &change.key)
             && matches_pattern(&self.topic, change.topic.as_deref().unwrap_or_default())
+            && self.user.as_ref().is_none_or(|pattern| {
+                change.user.as_deref().is_some_and(|user| pattern.matches_user(user))
+            })
     }
 
     /// Whether changes with this action may match.
@@ -409,11 +396,7 @@ fn author_name(entry: &EntryJson) -> String {
 }
 
 fn matches_pattern(pattern: &Option<NamePattern>, name: &str) -> bool {
-    pattern.as_ref().is_none_or(|pattern| match pattern {
-        NamePattern::Whole(whole_name) => name == whole_name,
-        NamePattern::Prefix(prefix) => name.starts_with(prefix),
-        NamePattern::Part(part) => name.to_lowercase().contains(part),
-    })
+    pattern.as_ref().is_none_or(|pattern| pattern.matches(name))
 }
 
 /// The text with which all names begin that [`matches_pattern`] accepts.

@@ -51,6 +51,7 @@ fn test_of(action: RemedyAction) -> RemedyTest {
         | CheckControllerPauses
         | CorrectPolicy => RealProcesses("tests/it/remedies.rs"),
         CorrectLoginAtBrokers => RealProcesses("tests/it/logins_at_brokers.rs"),
+        CorrectStoredConfig => RealProcesses("compat/cases/undo-deployment/story.py"),
         StopClonedBroker => RealProcesses("tests/it/clones.rs"),
         StopOldControllers => RealProcesses("tests/it/recover.rs"),
         CorrectAdvertisedAddress | AllowInternalTopic => {

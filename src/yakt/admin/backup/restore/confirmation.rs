@@ -1,16 +1,18 @@
 //! The confirmation code of a restore.
 //!
-//! It names the offset of the state for which the plan was made. The command makes that plan again from the log, and
-//! accepts the code if each step that is left is a step of that plan, with the same present value. So the code is void when
-//! someone else changes one of its objects, and stays valid when the restore is broken off.
+//! It names the offset of the state for which the plan was made, and has a digest of the steps and their harms. The
+//! command makes that plan again from the log, and accepts the code if each step that is left is one of its steps. So
+//! the code is void if a step has changed or was added, and stays valid when the restore is broken off.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 use std::str::FromStr;
 
-use super::{Difference, RestoreOutcome, RestorePlan, RestoreSelection, differences};
+use super::{
+    Difference, PlanEntry, RestoreOutcome, RestorePlan, RestoreSelection, Setting, SettingValue,
+};
 use crate::admin::backup::comparison::Comparison;
-use yakt_core::base::ids::{Offset, base64};
+use yakt_core::base::ids::Offset;
 use yakt_core::base::text::normalization::trim;
 use yakt_core::rules::confirmation_code::confirmation_code;
 
@@ -39,43 +41,21 @@ impl FromStr for PlanCode {
     }
 }
 
-impl Difference {
-    /// Text that only the same change of the same object has. It has secrets, so it is only compared.
-    fn identity(&self) -> String {
-        match self {
-            Self::DeletedTopic { id, .. } => base64(*id).to_string(),
-            Self::Password { earlier, now } => {
-                let keys = [earlier, now].map(|credential| {
-                    credential.as_ref().map(|it| (&it.name, it.mechanism, &it.salt, &it.stored_key))
-                });
-                format!("{keys:?}")
-            }
-            _ => format!("{self:?}"),
-        }
-    }
-}
-
 impl RestorePlan {
-    /// The code of this plan, which was made for the state that ends at `offset`. The log has the values of that state, so
-    /// the digest needs none of them, and reveals no secret.
+    /// The code of this plan, which was made for the state that ends at `offset`.
     pub(crate) fn code(
         &self,
-        comparison: &Comparison,
+        cluster_id: &str,
         selection: &RestoreSelection,
         offset: Offset,
     ) -> PlanCode {
-        let Comparison { cluster_id, earlier, .. } = comparison;
-        let mut text = format!(
-            "{cluster_id} {} {} {offset} {selection:?}",
-            earlier.end_offset(),
-            earlier.last_time()
-        );
-        let steps =
-            self.entries.iter().filter(|entry| !matches!(entry.outcome, RestoreOutcome::Kept(_)));
-        for (index, entry) in steps.enumerate() {
-            if matches!(entry.outcome, RestoreOutcome::NeedsCode(_)) {
-                write!(text, " {index}").ok();
-            }
+        let topics = self.chosen_topics.iter().filter(|(_, is_restored)| **is_restored);
+        let topics = Vec::from_iter(topics.map(|(id, _)| id));
+        let mut text = format!("{cluster_id} {offset} {topics:?} {}", selection.is_empty_accepted);
+        for PlanEntry { difference, harms, .. } in self.entries.iter().filter(|it| it.is_step()) {
+            let harms = Vec::from_iter(harms.keys());
+            write!(text, " {:?} {} {harms:?}", difference.setting, public_identity(difference))
+                .ok();
         }
         PlanCode { offset, digest: confirmation_code(&text) }
     }
@@ -88,33 +68,41 @@ impl RestorePlan {
         selection: &RestoreSelection,
     ) -> bool {
         let Some(image_at_plan) = &comparison.at_plan else { return false };
-        let outcomes = |plan: &Self| -> BTreeMap<String, RestoreOutcome> {
-            plan.entries
-                .iter()
-                .map(|entry| (entry.difference.identity(), entry.outcome.clone()))
-                .collect()
+        let (mut shown, topics) = Self::of_settings(comparison, image_at_plan, selection);
+        // The log does not have the answers of brokers and controllers. If they have changed, the digest differs.
+        let outcomes: BTreeMap<_, _> =
+            self.entries.iter().map(|it| (&it.difference.setting, &it.outcome)).collect();
+        shown.leave_steps(|step| match outcomes.get(&step.setting) {
+            Some(RestoreOutcome::Left(reason)) => Some(reason.clone()),
+            _ => None,
+        });
+        let is_restored = |id| self.chosen_topics.get(&id).copied().unwrap_or(true);
+        shown.chosen_topics =
+            topics.iter().map(|topic| (topic.id, is_restored(topic.id))).collect();
+        shown.node_files = self.node_files.clone();
+        shown.judge_steps(image_at_plan);
+
+        let shown_steps = shown.entries.iter().filter(|entry| entry.is_step());
+        let shown_steps: BTreeMap<&Setting, _> =
+            shown_steps.map(|it| (&it.difference.setting, it)).collect();
+        let was_shown = |PlanEntry { difference, harms, .. }: &PlanEntry| {
+            shown_steps.get(&difference.setting).is_some_and(|shown| {
+                (&shown.difference.earlier, &shown.difference.now)
+                    == (&difference.earlier, &difference.now)
+                    && harms.keys().all(|harm| shown.harms.contains_key(harm))
+            })
         };
-        let current_outcomes = outcomes(self);
-        let entries = differences::of_restorable_objects(comparison, image_at_plan, selection);
-        let mut shown_plan = Self { entries, ..Self::default() };
-        for entry in &mut shown_plan.entries {
-            if let Some(refusal @ RestoreOutcome::Refused(_)) =
-                current_outcomes.get(&entry.difference.identity())
-            {
-                entry.outcome = refusal.clone();
-            }
-        }
-        shown_plan.judge_configs(image_at_plan, self.node_files.clone());
-        let shown_outcomes = outcomes(&shown_plan);
-        let was_shown = |(identity, outcome): (&String, &RestoreOutcome)| {
-            matches!(
-                (outcome, shown_outcomes.get(identity)),
-                (RestoreOutcome::Kept(_) | RestoreOutcome::Refused(_), _)
-                    | (RestoreOutcome::Restored, Some(RestoreOutcome::Restored))
-                    | (_, Some(RestoreOutcome::NeedsCode(_)))
-            )
-        };
-        shown_plan.code(comparison, selection, code.offset) == *code
-            && current_outcomes.iter().all(was_shown)
+        shown.code(&comparison.cluster_id, selection, code.offset) == *code
+            && self.entries.iter().filter(|entry| entry.is_step()).all(was_shown)
+            && self.topics.iter().all(|topic| shown.chosen_topics.contains_key(&topic.topic_id))
+    }
+}
+
+/// What tells the restored value from others. A digest of a secret could be used to guess it.
+fn public_identity(difference: &Difference) -> String {
+    match &difference.earlier {
+        Some(SettingValue::Password(credential)) => format!("{:?}", credential.salt.0),
+        Some(_) if difference.setting.is_secret() => difference.earlier_offset.to_string(),
+        _ => format!("{:?}", difference.earlier_text()),
     }
 }

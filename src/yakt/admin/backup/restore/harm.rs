@@ -1,168 +1,160 @@
-//! Finds the configurations of a plan with which brokers can lose records, and orders the requests.
-//!
-//! A topic's effective values come from its own keys and from the defaults of brokers, and a large plan changes these in
-//! several requests. Brokers act on each state in between, and a restore can break off in any of them. So all defaults
-//! change in one request, and each topic changes before, after or with them, whichever deletes no more than either end.
+//! Says which steps of a plan can lose records, stop writes, or give or take access. This only orders the plan for its
+//! reader: every step needs the code, because no list of harms is complete.
 
 use std::collections::BTreeMap;
 
-use super::{ConfigSteps, Difference, RestoreOutcome, RestorePlan};
+use super::{Difference, RestorePlan, Setting};
 use yakt_core::base::ids::{ConfigKind, ConfigResource};
 use yakt_core::base::text::phrases::count_text;
 use yakt_core::image::{Image, TopicView};
+use yakt_core::rules::access::acls::ALLOW;
+use yakt_core::rules::configs::MIN_INSYNC_REPLICAS;
+use yakt_core::rules::policy::TopicPolicy;
 use yakt_core::rules::policy::record_loss::{
-    ConfigState, InheritedValues, NodeFiles, RecordLoss, find_record_losses, record_keeping_key,
+    ConfigState, InheritedValues, count_stopped_partitions, find_record_losses, record_keeping_key,
 };
 
-/// The configurations of a plan in the order of their requests.
-#[derive(Default)]
-pub(super) struct ConfigOrder<'a> {
-    /// In any number of requests.
-    pub(super) first: ConfigSteps<'a>,
-    /// In one request: the defaults that say which records are kept, and the topics that must change with them.
-    pub(super) together: ConfigSteps<'a>,
-    /// In any number of requests.
-    pub(super) last: ConfigSteps<'a>,
+/// What a step can do, the worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Harm {
+    LosesRecords,
+    StopsWrites,
+    ChangesAccess,
 }
 
 /// A key that says which records are kept, of one topic or with `None` of the brokers.
 type KeepingKey = (Option<String>, &'static str);
+/// The affected topics, each with the rest of a sentence about it.
+type TopicEffects = Vec<(String, String)>;
 
-fn keeping_key(resource: &ConfigResource, name: &str) -> Option<KeepingKey> {
+fn keeping_key(setting: &Setting) -> Option<KeepingKey> {
+    let Setting::Config(resource, name) = setting else { return None };
     let key = record_keeping_key(resource.kind, name)?;
     Some(((resource.kind == ConfigKind::Topic).then(|| resource.name.clone()), key))
 }
 
-fn changes_keeping_key(
-    (resource, values): (&&ConfigResource, &BTreeMap<&str, Option<&str>>),
-) -> bool {
-    values.keys().any(|name| record_keeping_key(resource.kind, name).is_some())
-}
-
-fn changes_defaults(steps: &ConfigSteps<'_>) -> bool {
-    steps.iter().any(|entry| entry.0.kind == ConfigKind::Broker && changes_keeping_key(entry))
-}
-
 impl RestorePlan {
-    /// Whether a step changes a key that says which records are kept. The files of the nodes are then needed to judge it.
+    /// Whether a chosen key says which records are kept. The files of the nodes are then needed to judge it.
     pub(crate) fn depends_on_files(&self) -> bool {
-        self.config_steps(true).iter().any(changes_keeping_key)
+        self.steps().any(|step| keeping_key(&step.setting).is_some())
     }
 
-    /// Marks the configurations that need the confirmation code, so that all others together are harmless. A step can be
-    /// harmless only beside one that is marked, so this is repeated. Each round marks a step, or is the last one.
-    pub(crate) fn judge_configs(&mut self, current_image: &Image, node_files: NodeFiles) {
-        self.node_files = node_files;
-        let mut is_marking = true;
-        while std::mem::take(&mut is_marking) {
-            let losses = self.record_losses(current_image);
-            for entry in
-                self.entries.iter_mut().filter(|entry| entry.outcome == RestoreOutcome::Restored)
-            {
-                let Difference::Config(resource, change) = &entry.difference else { continue };
-                let Some(losses) =
-                    keeping_key(resource, &change.key).and_then(|key| losses.get(&key))
-                else {
-                    continue;
-                };
-                let [(topic, loss), others @ ..] = &losses[..] else { continue };
-                let others = if others.is_empty() {
-                    String::new()
-                } else {
-                    format!(" and {}", count_text(others.len(), "other topic"))
-                };
-                entry.outcome = RestoreOutcome::NeedsCode(format!(
-                    "{topic}{others} can lose records, because {}",
-                    loss.text
-                ));
-                is_marking = true;
+    /// Notes the harms of all steps together, in the state `image`.
+    pub(crate) fn judge_steps(&mut self, image: &Image) {
+        let image_after = self.image_after_steps(image);
+        let effects = self.effects_on_topics(image, &image_after);
+        let unprotected = match self.policy_steps().is_empty() {
+            true => Vec::new(),
+            false => unprotected_topics(image, &image_after),
+        };
+        for entry in self.entries.iter_mut().filter(|entry| entry.is_step()) {
+            let setting = &entry.difference.setting;
+            let of_key = keeping_key(setting).and_then(|key| effects.get(&key));
+            let texts =
+                of_key.into_iter().flatten().map(|(harm, topics)| (*harm, effect_text(topics)));
+            entry.harms = texts.collect();
+            entry.harms.extend(access_text(&entry.difference).map(|it| (Harm::ChangesAccess, it)));
+            let is_rule = matches!(setting, Setting::Policy(_)) && setting.topic().is_none();
+            if is_rule && !unprotected.is_empty() {
+                let topics = unprotected.join(", ");
+                let text =
+                    format!("these topics lose their protection, and can be deleted: {topics}");
+                entry.harms.insert(Harm::LosesRecords, text);
             }
         }
     }
 
-    /// The topics that can lose records, by the unmarked step that causes it.
-    fn record_losses(
+    /// What happens to topics, by the key that causes it.
+    fn effects_on_topics(
         &self,
-        current_image: &Image,
-    ) -> BTreeMap<KeepingKey, Vec<(String, RecordLoss)>> {
-        let steps = self.config_steps(false);
-        let mut losses: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        if !steps.iter().any(changes_keeping_key) {
-            return losses;
+        image: &Image,
+        image_after: &Image,
+    ) -> BTreeMap<KeepingKey, BTreeMap<Harm, TopicEffects>> {
+        let mut effects: BTreeMap<_, BTreeMap<_, TopicEffects>> = BTreeMap::new();
+        if !self.depends_on_files() {
+            return effects;
         }
-        let ends = RestoreEnds::new(self, current_image, false);
-        let has_new_defaults = changes_defaults(&steps);
-        for topic in current_image.topics() {
+        let steps = self.config_steps();
+        let default_keys: Vec<_> = (self.steps().filter_map(|step| keeping_key(&step.setting)))
+            .filter_map(|(topic, key)| topic.is_none().then_some(key))
+            .collect();
+        let inherited = InheritedValues::of(image, &self.node_files);
+        let inherited_after = inherited.under(image_after, &self.node_files);
+        let before = ConfigState { topics: image, inherited: &inherited };
+        let after = ConfigState { topics: image_after, inherited: &inherited_after };
+        for topic in image.topics() {
             let own_steps = steps.get(&ConfigResource::topic(topic.name()));
-            if own_steps.is_none() && !has_new_defaults {
+            if own_steps.is_none() && default_keys.is_empty() {
                 continue;
             }
-            for loss in
-                find_record_losses(topic, ends.state(NOW, NOW), ends.state(PLANNED, PLANNED))
-            {
-                let is_own = own_steps.is_some_and(|steps| steps.contains_key(loss.key));
-                let cause = (is_own.then(|| topic.name().to_owned()), loss.key);
-                losses.entry(cause).or_default().push((topic.name().to_owned(), loss));
+            let is_own = |key: &str| own_steps.is_some_and(|steps| steps.contains_key(key));
+            let mut add = |key: &'static str, harm, text| {
+                let cause = (is_own(key).then(|| topic.name().to_owned()), key);
+                let topics = effects.entry(cause).or_default().entry(harm).or_default();
+                if topics.last().is_none_or(|(name, _)| name != topic.name()) {
+                    topics.push((topic.name().to_owned(), text));
+                }
+            };
+            for loss in find_record_losses(topic, before, after) {
+                add(
+                    loss.key,
+                    Harm::LosesRecords,
+                    format!("can lose records, because {}", loss.text),
+                );
+            }
+            if !is_own(MIN_INSYNC_REPLICAS) && !default_keys.contains(&MIN_INSYNC_REPLICAS) {
+                continue;
+            }
+            // Any change of this key clears the lists, also one of a default that the topic does not inherit.
+            let with_elr = topic.partitions().filter(|it| !it.elr().is_empty()).count();
+            if with_elr > 0 {
+                let partitions = count_text(with_elr, "partition");
+                let text = format!(
+                    "can lose records, because the eligible leader replicas of {partitions} are cleared"
+                );
+                add(MIN_INSYNC_REPLICAS, Harm::LosesRecords, text);
+            }
+            let stopped = count_stopped_partitions(topic, before, after);
+            if stopped > 0 {
+                let partitions = count_text(stopped, "partition");
+                let text = format!(
+                    "can refuse producers with acks=all, because the ISR of {partitions} is too small"
+                );
+                add(MIN_INSYNC_REPLICAS, Harm::StopsWrites, text);
             }
         }
-        losses
-    }
-
-    pub(super) fn config_order(
-        &self,
-        current_image: &Image,
-        is_confirmed: bool,
-    ) -> ConfigOrder<'_> {
-        let steps = self.config_steps(is_confirmed);
-        if !changes_defaults(&steps) {
-            return ConfigOrder { first: steps, ..ConfigOrder::default() };
-        }
-        let ends = RestoreEnds::new(self, current_image, is_confirmed);
-        let mut order = ConfigOrder::default();
-        for (resource, values) in steps {
-            let topic = current_image
-                .topic_by_name(&resource.name)
-                .filter(|_| resource.kind == ConfigKind::Topic);
-            let group = match topic {
-                _ if !changes_keeping_key((&resource, &values)) => &mut order.first,
-                Some(topic) if ends.keeps_as_much_as_one_end(topic, ends.state(PLANNED, NOW)) => {
-                    &mut order.first
-                }
-                Some(topic) if ends.keeps_as_much_as_one_end(topic, ends.state(NOW, PLANNED)) => {
-                    &mut order.last
-                }
-                _ => &mut order.together,
-            };
-            group.insert(resource, values);
-        }
-        order
+        effects
     }
 }
 
-const NOW: usize = 0;
-const PLANNED: usize = 1;
-
-/// The states before and after a restore.
-struct RestoreEnds {
-    images: [Image; 2],
-    inherited: [InheritedValues; 2],
+fn effect_text(topics: &TopicEffects) -> String {
+    match &topics[..] {
+        [] => unreachable!("an effect is noted with its first topic"),
+        [(topic, text)] => format!("{topic} {text}"),
+        [(topic, text), others @ ..] => {
+            format!("{topic} and {} {text}", count_text(others.len(), "other topic"))
+        }
+    }
 }
 
-impl RestoreEnds {
-    fn new(plan: &RestorePlan, current_image: &Image, is_confirmed: bool) -> Self {
-        let images = [current_image.clone(), plan.image_with_configs(current_image, is_confirmed)];
-        let inherited = images.each_ref().map(|image| InheritedValues::of(image, &plan.node_files));
-        Self { images, inherited }
-    }
+fn access_text(Difference { setting, earlier, now, .. }: &Difference) -> Option<String> {
+    let text = match (setting, earlier, now) {
+        (Setting::Acl(acl), _, _) if (acl.permission_type == ALLOW) == earlier.is_some() => {
+            "this gives access"
+        }
+        (Setting::Acl(_), _, _) => "this takes access",
+        (Setting::Password(..), None, _) => "its clients can no longer log in",
+        (Setting::Password(..), _, None) => "it may have been deleted because it has leaked",
+        (Setting::Password(..), _, _) => "it may have leaked, and the present one stops working",
+        _ => return None,
+    };
+    Some(text.to_owned())
+}
 
-    /// The topics' own keys at one end, with the defaults at one end.
-    fn state(&self, topics: usize, defaults: usize) -> ConfigState<'_> {
-        ConfigState { topics: &self.images[topics], inherited: &self.inherited[defaults] }
-    }
-
-    fn keeps_as_much_as_one_end(&self, topic: TopicView<'_>, state: ConfigState<'_>) -> bool {
-        [NOW, PLANNED]
-            .into_iter()
-            .any(|end| find_record_losses(topic, self.state(end, end), state).is_empty())
-    }
+/// The topics that are protected in the first state, and not in the second.
+fn unprotected_topics(image: &Image, image_after: &Image) -> Vec<String> {
+    let (policy, policy_after) = (TopicPolicy::of(image), TopicPolicy::of(image_after));
+    let names = image.topics().map(TopicView::name);
+    let names = names.filter(|name| policy.is_protected(name) && !policy_after.is_protected(name));
+    names.map(str::to_owned).collect()
 }

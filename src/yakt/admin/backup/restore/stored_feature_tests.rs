@@ -149,16 +149,16 @@ fn configuration_requests_read_the_state_and_cannot_change_it() {
 
 #[test]
 fn restore_brings_back_only_the_policy() {
-    let selection = RestoreSelection { configs: true, ..RestoreSelection::default() };
+    let selection = RestoreSelection::default();
     for_each_row_and_place(|example, backup| {
         let mut cluster = new_cluster();
         let plan = plan_between(&backup.image, &cluster.image, &selection);
-        assert!(plan.config_steps(true).is_empty(), "{plan:?}");
-        assert_eq!(plan.has_steps(true), example.is_restored, "{plan:?}");
-        cluster.image = plan.image_with_configs(&cluster.image, false);
+        assert!(plan.config_steps().is_empty(), "{plan:?}");
+        assert_eq!(plan.has_steps(), example.is_restored, "{plan:?}");
+        cluster.image = plan.image_after_steps(&cluster.image);
         assert_eq!((example.is_in_effect)(&cluster), example.is_restored, "{plan:?}");
         let plan = plan_between(&backup.image, &cluster.image, &selection);
-        assert!(!plan.has_steps(true), "{plan:?}");
+        assert!(!plan.has_steps(), "{plan:?}");
     });
 }
 
@@ -251,7 +251,7 @@ fn plan_names_the_topics_that_lose_their_protection() {
     };
     let mut current = cluster("protect", "true");
     set(&mut current, "yakt.protected.b", Some("true"));
-    let selection = RestoreSelection { configs: true, ..RestoreSelection::default() };
+    let selection = RestoreSelection::default();
     for (field, value, expected) in [
         ("mode", "warn", &["a"][..]),
         ("protect", "false", &["a"]),
@@ -260,7 +260,10 @@ fn plan_names_the_topics_that_lose_their_protection() {
         ("topics", "a|c", &[]),
     ] {
         let backup = cluster(field, value).image;
-        let plan = plan_between(&backup, &current.image, &selection);
-        assert_eq!(plan.unprotected_topics(&current.image), expected, "{field}={value}");
+        let mut plan = plan_between(&backup, &current.image, &selection);
+        plan.judge_steps(&current.image);
+        let text = plan.entries.iter().find_map(|entry| entry.harms.values().next());
+        let topics = text.map(|text| Vec::from_iter(text.rsplit(": ").next().unwrap().split(", ")));
+        assert_eq!(topics.unwrap_or_default(), expected, "{field}={value}");
     }
 }

@@ -1,24 +1,25 @@
 //! Tests plans without a controller.
 
-use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
 
+use super::order::ConfigOrder;
 use super::*;
 use crate::admin::backup::DeletedTopics;
 use yakt_core::base::ids::Uuid;
-use yakt_core::records::{AccessControlEntryRecord, RemoveTopicRecord};
+use yakt_core::records::{PartitionChangeRecord, RemoveTopicRecord};
 use yakt_core::rules::elections::leader_eligibility::LeaderEligibility;
 use yakt_core::rules::test_cluster::{TestCluster, topic_id};
 
-fn comparison(earlier: &Image, current: &Image) -> Comparison {
+pub(super) fn comparison(earlier: &Image, current: &Image) -> Comparison {
     Comparison {
         cluster_id: String::new(),
         earlier: earlier.clone(),
         current: current.clone(),
         at_plan: None,
         deleted_topics: DeletedTopics::default(),
-        users_with_new_password: None,
+        later_records: Vec::new(),
     }
 }
 
@@ -31,13 +32,7 @@ pub(super) fn plan_between(
 }
 
 fn everything() -> RestoreSelection {
-    RestoreSelection {
-        acls: true,
-        removes_acls: true,
-        configs: true,
-        users: true,
-        ..RestoreSelection::default()
-    }
+    RestoreSelection::default()
 }
 
 #[test]
@@ -62,7 +57,7 @@ fn deleted_topics_are_restored_and_new_ones_kept() {
     let plan =
         |selection: &RestoreSelection| plan_between(&backup, &current_cluster.image, selection);
 
-    let full_plan = plan(&RestoreSelection { configs: true, ..RestoreSelection::default() });
+    let full_plan = plan(&everything());
     let [restored_topic] = &full_plan.topics[..] else { panic!("{full_plan:?}") };
     assert_eq!(
         (&*restored_topic.name, restored_topic.topic_id, restored_topic.partitions.len()),
@@ -71,13 +66,13 @@ fn deleted_topics_are_restored_and_new_ones_kept() {
     assert_eq!(restored_topic.partitions[1].replicas, [2, 3]);
     assert_eq!(restored_topic.configs["retention.ms"], "5");
     assert_eq!(full_plan.obstacles, ["another topic has the name renewed now: delete it first"]);
-    assert_eq!(full_plan.config_steps(true).into_keys().collect::<Vec<_>>(), [&config("kept")]);
+    assert_eq!(full_plan.config_steps().into_keys().collect::<Vec<_>>(), [config("kept")]);
 
     let select_topic = |name: &str| RestoreSelection {
-        topics: Some([name.to_owned()].into()),
+        topics: vec![name.to_owned().into()],
         ..RestoreSelection::default()
     };
-    assert!(!plan(&select_topic("kept")).has_steps(true));
+    assert!(!plan(&select_topic("kept")).has_missing_topics());
 }
 
 #[test]
@@ -110,7 +105,10 @@ fn reassigning_partition_keeps_replication_factor() {
 
 #[test]
 fn added_keys_are_removed_unless_brokers_need_them_or_their_object_is_new() {
-    use KeepReason::{BrokerAccess, CreatedSince, RunningMove};
+    let left = |reason: &str| Some(RestoreOutcome::Left(reason.to_owned()));
+    let access_key =
+        || left("keys for listeners, TLS, SASL and log directories are never restored");
+    let throttle = || left("a move of replicas uses this throttle");
     let fixture = || {
         TestCluster::new()
             .with_brokers(3)
@@ -122,17 +120,13 @@ fn added_keys_are_removed_unless_brokers_need_them_or_their_object_is_new() {
         (ConfigResource::topic("idle"), "retention.ms", None),
         (ConfigResource::cluster(), "message.max.bytes", None),
         (broker(1), "num.io.threads", None),
-        (broker(4), "num.io.threads", Some(CreatedSince)),
-        (broker(1), "listener.name.clients.ssl.keystore.location", Some(BrokerAccess)),
-        (broker(1), "listeners", Some(BrokerAccess)),
-        (broker(1), "cordoned.log.dirs", Some(BrokerAccess)),
-        (ConfigResource::cluster(), "sasl.enabled.mechanisms", Some(BrokerAccess)),
-        (broker(1), "leader.replication.throttled.rate", Some(RunningMove)),
-        (
-            ConfigResource::topic("moving"),
-            "leader.replication.throttled.replicas",
-            Some(RunningMove),
-        ),
+        (broker(4), "num.io.threads", Some(RestoreOutcome::NotChosen(KeepReason::CreatedSince))),
+        (broker(1), "listener.name.clients.ssl.keystore.location", access_key()),
+        (broker(1), "listeners", access_key()),
+        (broker(1), "cordoned.log.dirs", access_key()),
+        (ConfigResource::cluster(), "sasl.enabled.mechanisms", access_key()),
+        (broker(1), "leader.replication.throttled.rate", throttle()),
+        (ConfigResource::topic("moving"), "leader.replication.throttled.replicas", throttle()),
         (ConfigResource::topic("idle"), "leader.replication.throttled.replicas", None),
     ] {
         let mut cluster = fixture().with_config(resource, key, "*");
@@ -146,59 +140,52 @@ fn added_keys_are_removed_unless_brokers_need_them_or_their_object_is_new() {
         );
         cluster.write_records([record.unwrap()]);
         let plan = plan_between(&fixture().image, &cluster.image, &everything());
-        let entry = plan
-            .entries
-            .iter()
-            .find(|entry| matches!(entry.difference, Difference::Config(..)))
-            .unwrap();
-        assert_eq!(
-            entry.outcome,
-            expected.map_or(RestoreOutcome::Restored, RestoreOutcome::Kept),
-            "{key}"
-        );
+        assert_eq!(plan.entries[0].outcome, expected.unwrap_or(RestoreOutcome::Step), "{key}");
     }
 }
 
 #[test]
-fn acls_that_nodes_or_the_caller_may_need_are_not_removed() {
-    const READ: i8 = 3;
-    const ALTER: i8 = 7;
-    const CLUSTER_ACTION: i8 = 9;
-    let acl = |principal: &str, operation, (resource_type, name): (i8, &str), is_allowed: bool| {
-        AccessControlEntryRecord {
-            id: Uuid::from_u128(xxhash_rust::xxh3::xxh3_128(
-                format!("{principal} {operation} {name}").as_bytes(),
-            )),
-            resource_type,
-            resource_name: name.to_owned(),
-            pattern_type: 3,
-            principal: format!("User:{principal}"),
-            host: "*".to_owned(),
-            operation,
-            permission_type: if is_allowed { 3 } else { 2 },
-        }
+fn changed_and_deleted_keys_for_listeners_are_left_too() {
+    let key = "listener.name.ssl.ssl.keystore.location";
+    let with_store = |path: Option<&str>| {
+        let mut cluster = TestCluster::new().with_brokers(1);
+        cluster.write_records([config_record(
+            &ConfigResource::broker(BrokerId(1)),
+            key,
+            path.map(str::to_owned),
+        )]);
+        cluster.image
     };
-    let (cluster_resource, topic) = ((4, "kafka-cluster"), (2, "orders"));
-    for (added, is_kept) in [
-        (acl("broker", CLUSTER_ACTION, cluster_resource, true), true),
-        (acl("admin", ALTER, cluster_resource, true), true),
-        (acl("*", ALTER, cluster_resource, true), true),
-        (acl("controllers", READ, topic, true), true),
-        (acl("admin", ALTER, cluster_resource, false), false),
-        (acl("app", ALTER, cluster_resource, true), false),
-        (acl("*", READ, topic, true), false),
+    for now in [Some("/new"), None] {
+        let plan = plan_between(&with_store(Some("/old")), &with_store(now), &everything());
+        assert_eq!((plan.has_steps(), plan.left_count()), (false, 1), "{now:?}");
+    }
+}
+
+#[test]
+fn higher_minimum_is_judged_by_the_state_of_the_partitions() {
+    let with_minimum = |value| {
+        let cluster = TestCluster::new().with_brokers(3).with_topic("t", &[&[1, 2, 3]]);
+        cluster.with_config(ConfigResource::topic("t"), "min.insync.replicas", value)
+    };
+    let brokers = |ids: &[i32]| Some(ids.iter().copied().map(BrokerId).collect());
+    for (isr, elr, expected) in [
+        (&[1, 2, 3][..], &[][..], &[][..]),
+        (&[1, 2], &[], &[]),
+        (&[1], &[], &[Harm::StopsWrites]),
+        (&[], &[1], &[Harm::LosesRecords, Harm::StopsWrites]),
     ] {
-        let mut cluster = TestCluster::new();
-        cluster.write_records([
-            acl("admin", CLUSTER_ACTION, cluster_resource, true),
-            acl("controllers", READ, (3, "yakt"), true),
-        ]);
-        let earlier = cluster.image.clone();
-        cluster.write_records([added.clone()]);
-        let plan = plan_between(&earlier, &cluster.image, &everything());
-        let outcome = &plan.entries[0].outcome;
-        assert_eq!(*outcome == RestoreOutcome::Kept(KeepReason::LockoutRisk), is_kept, "{added:?}");
-        assert_eq!(plan.needs_code(), !is_kept, "{added:?}");
+        let mut cluster = with_minimum("1");
+        cluster.write_records([PartitionChangeRecord {
+            topic_id: topic_id("t"),
+            partition_id: 0,
+            isr: brokers(isr),
+            eligible_leader_replicas: brokers(elr),
+            ..PartitionChangeRecord::default()
+        }]);
+        let mut plan = plan_between(&with_minimum("2").image, &cluster.image, &everything());
+        plan.judge_steps(&cluster.image);
+        assert_eq!(Vec::from_iter(plan.entries[0].harms.keys().copied()), expected, "{isr:?}");
     }
 }
 
@@ -263,52 +250,79 @@ fn deleted_records(image: &Image) -> BTreeSet<(&'static str, i32, i32, i32, bool
     deleted
 }
 
-#[test]
-fn no_state_of_a_restore_deletes_more_than_its_ends() {
+/// The first value of each of the `KEYS`.
+fn files() -> NodeFiles {
     let mut file: BTreeMap<_, _> = KEYS.map(|(key, _, values)| (key, values[0].to_owned())).into();
-    file.insert("min.insync.replicas", "1".to_owned());
-    let files = NodeFiles {
+    file.extend(
+        ["min.insync.replicas", "min.compaction.lag.ms", "delete.retention.ms"]
+            .map(|key| (key, "1".to_owned())),
+    );
+    NodeFiles {
         controller: BrokerId(9),
         values: [1, 2].map(|id| (BrokerId(id), Ok(file.clone()))).into(),
-    };
-    let mut group_sizes = [0; 3];
-    for seed in 0..60 {
+    }
+}
+
+#[test]
+fn no_state_of_a_restore_deletes_more_than_its_ends() {
+    let files = files();
+    let mut left_topic_keys = 0;
+    for seed in 0..300 {
         let mut random = SmallRng::seed_from_u64(seed);
         let (earlier, current) = (random_configs(&mut random), random_configs(&mut random));
         let mut plan = plan_between(&earlier, &current, &everything());
-        plan.judge_configs(&current, files.clone());
-        for is_confirmed in [false, true] {
-            let mut allowed = deleted_records(&current);
-            allowed.extend(deleted_records(&earlier).into_iter().filter(|_| is_confirmed));
-            let order = plan.config_order(&current, is_confirmed);
-            for (size, group) in
-                group_sizes.iter_mut().zip([&order.first, &order.together, &order.last])
-            {
-                *size += group.keys().filter(|resource| TOPICS.contains(&&*resource.name)).count();
-            }
-            let one_by_one =
-                |steps| ConfigSteps::into_iter(steps).map(|step| ConfigSteps::from([step]));
-            let mut image = current.clone();
-            for request in
-                one_by_one(order.first).chain([order.together]).chain(one_by_one(order.last))
-            {
-                let records = request.iter().flat_map(|(resource, values)| {
-                    values
-                        .iter()
-                        .map(|(key, value)| config_record(resource, key, value.map(str::to_owned)))
-                });
-                image = with_config_records(&image, &records.collect::<Vec<_>>());
+        plan.node_files = files.clone();
+        // In every second case some keys are refused, or are conflicts.
+        let has_refusals = seed % 2 == 1;
+        plan.leave_steps(|_| (has_refusals && random.random_bool(0.2)).then(String::new));
+        let refused_count = plan.left_count();
+        plan.leave_unordered_steps(
+            &comparison(&earlier, &current),
+            &BrokerConfigClients::default(),
+        );
+        left_topic_keys += plan.left_count() - refused_count;
+        assert!(has_refusals || plan.left_count() == 0, "seed {seed}: {plan:?}");
+
+        let allowed = &deleted_records(&current) | &deleted_records(&earlier);
+        let steps = plan.config_steps();
+        let mut order = ConfigOrder::new(&current, steps.clone(), &steps, &files, BTreeMap::new());
+        while let Some(round) = order.take_round() {
+            for request in round {
+                order.note_written(&[request.clone()].into());
                 assert!(
-                    deleted_records(&image).is_subset(&allowed),
-                    "seed {seed}, confirmed: {is_confirmed}, {request:?}"
+                    deleted_records(order.stored_image()).is_subset(&allowed),
+                    "seed {seed}, {request:?}"
                 );
             }
-            assert_eq!(
-                plan_between(&earlier, &image, &everything()).has_steps(true),
-                !is_confirmed && plan.needs_code(),
-                "seed {seed}"
-            );
         }
+        let rest = plan_between(&earlier, order.stored_image(), &everything());
+        assert_eq!(rest.entries.len(), plan.left_count(), "seed {seed}");
     }
-    assert!(group_sizes.iter().all(|size| *size > 0), "{group_sizes:?}");
+    assert!(left_topic_keys > 0);
+}
+
+#[test]
+fn topic_waits_for_the_default_that_it_will_inherit() {
+    let with_retention = |resource, key| {
+        let cluster = TestCluster::new().with_brokers(2).with_topic("t", &[&[1]]);
+        cluster.with_config(resource, key, "30").image
+    };
+    let earlier = with_retention(ConfigResource::cluster(), "log.retention.ms");
+    let current = with_retention(ConfigResource::topic("t"), "retention.ms");
+    let (steps, files) = (plan_between(&earlier, &current, &everything()).config_steps(), files());
+    for (unconfirmed_broker, is_topic_changed) in [(1, false), (2, true)] {
+        let mut order = ConfigOrder::new(&current, steps.clone(), &steps, &files, BTreeMap::new());
+        let round = order.take_round().unwrap();
+        assert_eq!(Vec::from_iter(round.keys()), [&ConfigResource::cluster()]);
+        order.note_written(&round);
+        order
+            .unconfirmed
+            .insert(BrokerId(unconfirmed_broker), ["log.retention.ms".to_owned()].into());
+        assert_eq!(order.take_round().is_some(), is_topic_changed);
+        let reason = order.wait_reason(&ConfigResource::topic("t"), "retention.ms");
+        assert_eq!(
+            reason.is_some_and(|it| it.contains("broker 1 is not known")),
+            !is_topic_changed
+        );
+    }
 }

@@ -1,8 +1,8 @@
 //! The deleted topics of a restore. Each returns under its old topic id (`api/yakt_only/restore_topic.rs`), and
 //! `remaining_replicas.rs` finds the brokers that still have its records.
 //!
-//! A topic is not restored while a broker may have its records in renamed directories: the broker would begin an empty
-//! log, and remove them. `yakt strays` restores such a topic (`admin/recovery/restore_strays.rs`).
+//! A topic is not restored while a broker may have its records in renamed directories, also for an unknown time: the
+//! broker would begin an empty log, and remove them. `yakt strays` restores such a topic (`admin/recovery/restore_strays.rs`).
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,6 @@ use crate::admin::backup::remaining_replicas::{RemainingReplicas, restore_reques
 use crate::format::meta_properties::date;
 use yakt_core::base::ids::{BrokerId, ConfigKind, Millis, base64};
 use yakt_core::image::Image;
-use yakt_core::moves::ConfigsWithoutMoves;
 use yakt_core::rules::policy::record_loss::record_keeping_key;
 
 /// A stopped broker that still has records of restored topics.
@@ -37,7 +36,7 @@ impl RestorePlan {
         time: Millis,
     ) -> Result<Self> {
         let mut plan = Self::default();
-        for name in selection.topics.iter().flatten() {
+        for name in selection.topic_names() {
             let mut candidates = history.find(name);
             if candidates.iter().any(|topic| current_image.topic(topic.id).is_some()) {
                 candidates.retain(|topic| current_image.topic(topic.id).is_some());
@@ -56,6 +55,7 @@ impl RestorePlan {
                             RemainingReplicas::new(topic, history, current_image, time, None);
                         plan.records_to_save
                             .extend(remaining_replicas.records_to_save(&partitions, time));
+                        plan.chosen_topics.insert(topic.id, false);
                         let deletion_date =
                             date(topic.deletion_stamp.map_or(0, |stamp| stamp.time));
                         ids.push(format!("--topic {} (deleted {deletion_date})", base64(topic.id)));
@@ -70,40 +70,35 @@ impl RestorePlan {
         Ok(plan)
     }
 
-    /// Adds the selected topics of the earlier state, as far as they are missing now.
-    pub(super) fn add_earlier_topics(
+    /// Adds a chosen topic with its earlier configuration, as far as it is missing now.
+    pub(super) fn add_earlier_topic(
         &mut self,
-        comparison: &Comparison,
+        mut topic: DeletedTopic,
+        Comparison { current, deleted_topics, .. }: &Comparison,
         selection: &RestoreSelection,
         time: Millis,
     ) {
-        let Comparison { earlier, current, deleted_topics, .. } = comparison;
-        let configs = ConfigsWithoutMoves::of(earlier);
-        for view in earlier.topics().filter(|topic| selection.restores_topic(topic.name())) {
-            let mut topic = DeletedTopic::from_view(view, &configs);
-            // The records are where the replicas were at the deletion.
-            if let Some(last_deletion) = deleted_topics.get(topic.id).cloned() {
-                topic.partitions.extend(last_deletion.partitions);
-                (topic.deletion_stamp, topic.unfenced_brokers) =
-                    (last_deletion.deletion_stamp, last_deletion.unfenced_brokers);
-                // Earlier values could delete the records that remain. A later `--configs` judges them.
-                let keeps_records =
-                    |key: &str| record_keeping_key(ConfigKind::Topic, key).is_some();
-                let remaining_replicas =
-                    RemainingReplicas::new(&topic, deleted_topics, current, time, None);
-                let has_records = !selection.is_empty_accepted
-                    && (topic.partitions.values()).any(|partition| {
-                        remaining_replicas.best_source_broker(partition, &BTreeSet::new()).is_some()
-                    });
-                if has_records {
-                    topic.configs.retain(|key, _| !keeps_records(key));
-                    topic.configs.extend(
-                        last_deletion.configs.into_iter().filter(|(key, _)| keeps_records(key)),
-                    );
-                }
+        // The records are where the replicas were at the deletion.
+        if let Some(last_deletion) = deleted_topics.get(topic.id).cloned() {
+            topic.partitions.extend(last_deletion.partitions);
+            (topic.deletion_stamp, topic.unfenced_brokers) =
+                (last_deletion.deletion_stamp, last_deletion.unfenced_brokers);
+            // Earlier values could delete the records that remain. A later plan judges them.
+            let keeps_records = |key: &str| record_keeping_key(ConfigKind::Topic, key).is_some();
+            let remaining_replicas =
+                RemainingReplicas::new(&topic, deleted_topics, current, time, None);
+            let has_records = !selection.is_empty_accepted
+                && (topic.partitions.values()).any(|partition| {
+                    remaining_replicas.best_source_broker(partition, &BTreeSet::new()).is_some()
+                });
+            if has_records {
+                topic.configs.retain(|key, _| !keeps_records(key));
+                topic.configs.extend(
+                    last_deletion.configs.into_iter().filter(|(key, _)| keeps_records(key)),
+                );
             }
-            self.add_topic(&topic, current, deleted_topics, selection.is_empty_accepted, time);
         }
+        self.add_topic(&topic, current, deleted_topics, selection.is_empty_accepted, time);
     }
 
     /// Adds the partitions that are missing now: all of a deleted topic, or those that an interrupted restore
@@ -123,7 +118,9 @@ impl RestorePlan {
             .values()
             .filter(|partition| current_image.partition(topic.id, partition.index).is_none());
         let missing_partitions: Vec<_> = missing_partitions.collect();
-        if missing_partitions.is_empty() && exists {
+        let is_complete = missing_partitions.is_empty() && exists;
+        self.chosen_topics.insert(topic.id, is_complete);
+        if is_complete {
             return;
         }
         let remaining_replicas = RemainingReplicas::new(topic, history, current_image, time, None);
@@ -158,11 +155,17 @@ impl RestorePlan {
             self.obstacles.push(format!("no broker of {name} is available: start one"));
             return;
         }
-        let former_replicas = missing_partitions.iter().flat_map(|partition| &partition.replicas);
-        self.brokers_with_unknown_delay.extend(
-            former_replicas
-                .filter(|id| !is_empty_accepted && remaining_replicas.is_removal_assumed(**id)),
-        );
+        let empty_partitions = missing_partitions.iter().filter(|it| source_broker(it).is_none());
+        let unknown_brokers: BTreeSet<_> = empty_partitions
+            .flat_map(|partition| &partition.replicas)
+            .filter(|id| !is_empty_accepted && remaining_replicas.is_removal_assumed(**id))
+            .collect();
+        if !unknown_brokers.is_empty() {
+            self.brokers_with_unknown_delay.extend(unknown_brokers);
+            self.topics_with_unknown_delay.push(name.clone());
+            return;
+        }
+        self.chosen_topics.insert(topic.id, true);
         for broker in partitions.iter().flat_map(|partition| &partition.holders) {
             let holder = self.holders.entry(BrokerId(*broker)).or_default();
             holder.topics.insert(name.clone());

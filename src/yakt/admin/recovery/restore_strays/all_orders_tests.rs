@@ -306,10 +306,8 @@ impl ModelCluster {
     }
 
     fn restore_plan(&self) -> RestorePlan {
-        let selection = RestoreSelection {
-            topics: Some(["t".to_owned()].into()),
-            ..RestoreSelection::default()
-        };
+        let selection =
+            RestoreSelection { topics: vec!["t".to_owned().into()], ..RestoreSelection::default() };
         RestorePlan::of_deleted_topics(
             &self.controller.image,
             &self.deleted_topics,
@@ -325,7 +323,9 @@ impl ModelCluster {
         for request in plan.topics.clone() {
             self.send_restore_request(request).unwrap();
         }
-        let has_next_step = !plan.records_to_save.is_empty() || !plan.obstacles.is_empty();
+        let has_next_step = !plan.records_to_save.is_empty()
+            || !plan.obstacles.is_empty()
+            || !plan.topics_with_unknown_delay.is_empty();
         assert!(self.partition().is_some() || has_next_step, "no next step after {:?}", self.steps);
         plan
     }
@@ -669,7 +669,7 @@ fn restore_follows_the_delay_in_the_files_of_the_brokers() {
         cluster.restore_plan()
     };
     let plan = report_file(&mut cluster, 1, "60000");
-    assert_eq!((plan.topics.len(), plan.brokers_with_unknown_delay), (1, [BrokerId(2)].into()));
+    assert_eq!((plan.topics.len(), plan.brokers_with_unknown_delay), (0, [BrokerId(2)].into()));
     let plan = report_file(&mut cluster, 2, "60000");
     assert_eq!((plan.topics.len(), plan.brokers_with_unknown_delay), (1, [].into()));
     let plan = report_file(&mut cluster, 2, "3600000");

@@ -1,0 +1,225 @@
+//! The objects that a restore changes one by one, with the names that they have in the history.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use yakt_core::base::ids::{ConfigKind, ConfigResource, Offset, Uuid};
+use yakt_core::describe::resource_name_format::{
+    config_key, id, mechanism, quota_key, quota_user, resource_type,
+};
+use yakt_core::image::{Image, QuotaEntity};
+use yakt_core::moves::ConfigsWithoutMoves;
+use yakt_core::records::{AccessControlEntryRecord, UserScramCredentialRecord};
+use yakt_core::rules::access::acls::TOPIC;
+use yakt_core::rules::configs::config_keys::is_secret;
+use yakt_core::rules::policy::PROTECTED_PREFIX;
+use yakt_core::rules::stored_state::{StoredFeature, StoredState};
+
+/// A key, an ACL, a quota or a password.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Setting {
+    Config(ConfigResource, String),
+    /// A key of the rules for topics, or the protection of a topic by name.
+    Policy(String),
+    Acl(AclBinding),
+    Quota(QuotaEntity, String),
+    /// The user and the mechanism.
+    Password(String, i8),
+}
+
+/// An ACL without its id, which is new each time that it is created.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct AclBinding {
+    pub resource_type: i8,
+    pub resource_name: String,
+    pub pattern_type: i8,
+    pub principal: String,
+    pub host: String,
+    pub operation: i8,
+    pub permission_type: i8,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum SettingValue {
+    Text(String),
+    Rate(f64),
+    /// The ACL exists, with this id.
+    Acl(Uuid),
+    Password(UserScramCredentialRecord),
+}
+
+/// A setting with another value than before; `None`: it does not exist.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Difference {
+    pub setting: Setting,
+    pub earlier: Option<SettingValue>,
+    pub now: Option<SettingValue>,
+    /// The end of the state that has the earlier value.
+    pub earlier_offset: Offset,
+}
+
+pub(super) type SettingValues = BTreeMap<Setting, SettingValue>;
+
+/// All settings of a state. They lack what the controller's moves have set, and the state of other operations.
+pub(super) fn settings_of(image: &Image) -> SettingValues {
+    let mut values = SettingValues::new();
+    let configs = ConfigsWithoutMoves::of(image);
+    for (resource, _) in image.configs() {
+        let keys = configs.get(resource).into_iter();
+        for (key, value) in keys.filter(|(key, _)| StoredFeature::of(resource, key).is_none()) {
+            values.insert(Setting::Config(resource.clone(), key), SettingValue::Text(value));
+        }
+    }
+    for (key, value) in StoredState::of(image).entries("") {
+        values.extend(Setting::of_stored_key(key).zip(Some(SettingValue::Text(value.to_owned()))));
+    }
+    for (entity, quotas) in image.quotas() {
+        for (key, rate) in &quotas.value {
+            values.insert(Setting::Quota(entity.clone(), key.clone()), SettingValue::Rate(*rate));
+        }
+    }
+    for entry in image.acls() {
+        values.insert(Setting::Acl(AclBinding::of(entry)), SettingValue::Acl(entry.id));
+    }
+    for credential in image.scram_credentials() {
+        let setting = Setting::Password(credential.name.clone(), credential.mechanism);
+        values.insert(setting, SettingValue::Password(credential.value.clone()));
+    }
+    values
+}
+
+impl Setting {
+    /// `None` for the state of an operation, which belongs to its time.
+    pub(super) fn of_stored_key(key: &str) -> Option<Self> {
+        let feature = StoredFeature::of_key(key)?;
+        feature.row().is_restored.then(|| Self::Policy(key.to_owned()))
+    }
+
+    /// The name that `--topic` matches. For an ACL it can be a prefix or the wildcard.
+    pub(crate) fn topic(&self) -> Option<&str> {
+        match self {
+            Self::Config(resource, _) if resource.kind == ConfigKind::Topic => Some(&resource.name),
+            Self::Policy(key) => key.strip_prefix(PROTECTED_PREFIX),
+            Self::Acl(acl) if acl.resource_type == TOPIC => Some(&acl.resource_name),
+            _ => None,
+        }
+    }
+
+    /// The principal that `--user` matches.
+    pub(super) fn user(&self) -> Option<String> {
+        match self {
+            Self::Acl(acl) => Some(acl.principal.clone()),
+            Self::Quota(entity, _) => quota_user(entity).map(|user| format!("User:{user}")),
+            Self::Password(user, _) => Some(format!("User:{user}")),
+            Self::Config(..) | Self::Policy(_) => None,
+        }
+    }
+
+    /// The name of the key or the quota within its object.
+    pub(crate) fn name(&self) -> Option<&str> {
+        match self {
+            Self::Config(_, name) | Self::Policy(name) | Self::Quota(_, name) => Some(name),
+            Self::Acl(_) | Self::Password(..) => None,
+        }
+    }
+
+    pub(crate) fn is_secret(&self) -> bool {
+        match self {
+            Self::Config(resource, key) => is_secret(resource.kind, key),
+            Self::Password(..) => true,
+            Self::Policy(_) | Self::Acl(_) | Self::Quota(..) => false,
+        }
+    }
+}
+
+impl AclBinding {
+    pub(super) fn of(entry: &AccessControlEntryRecord) -> Self {
+        Self {
+            resource_type: entry.resource_type,
+            resource_name: entry.resource_name.clone(),
+            pattern_type: entry.pattern_type,
+            principal: entry.principal.clone(),
+            host: entry.host.clone(),
+            operation: entry.operation,
+            permission_type: entry.permission_type,
+        }
+    }
+
+    pub(crate) fn to_record(&self) -> AccessControlEntryRecord {
+        AccessControlEntryRecord {
+            id: Uuid::nil(),
+            resource_type: self.resource_type,
+            resource_name: self.resource_name.clone(),
+            pattern_type: self.pattern_type,
+            principal: self.principal.clone(),
+            host: self.host.clone(),
+            operation: self.operation,
+            permission_type: self.permission_type,
+        }
+    }
+}
+
+/// An ACL that was created again is the same one.
+impl PartialEq for SettingValue {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Text(left), Self::Text(right)) => left == right,
+            (Self::Rate(left), Self::Rate(right)) => left.total_cmp(right).is_eq(),
+            (Self::Acl(_), Self::Acl(_)) => true,
+            (Self::Password(left), Self::Password(right)) => left == right,
+            _ => false,
+        }
+    }
+}
+
+/// The text of a key can be secret: see [`Setting::is_secret`].
+impl fmt::Display for SettingValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Text(text) => f.write_str(text),
+            Self::Rate(rate) => write!(f, "{rate}"),
+            Self::Acl(_) | Self::Password(_) => f.write_str("present"),
+        }
+    }
+}
+
+impl Difference {
+    pub(super) fn earlier_text(&self) -> Option<String> {
+        self.earlier.as_ref().map(ToString::to_string)
+    }
+
+    /// The key of its object in the history, which `--key` matches.
+    pub(crate) fn history_key(&self) -> String {
+        match (&self.setting, self.now.as_ref().or(self.earlier.as_ref())) {
+            (Setting::Config(resource, _), _) => config_key(resource),
+            (Setting::Policy(_), _) => {
+                let topic = self.setting.topic();
+                topic.map_or_else(|| config_key(&ConfigResource::cluster()), str::to_owned)
+            }
+            (Setting::Acl(_), Some(SettingValue::Acl(acl_id))) => id(*acl_id),
+            (Setting::Acl(_), _) => unreachable!("an ACL that differs exists at one end"),
+            (Setting::Quota(entity, _), _) => quota_key(entity),
+            (Setting::Password(user, code), _) => format!("{}:{user}", mechanism(*code)),
+        }
+    }
+
+    /// The action in the history that leads from the earlier value to the present one.
+    pub(super) fn history_action(&self) -> &'static str {
+        let [set, unset] = match &self.setting {
+            Setting::Policy(_) if self.setting.topic().is_some() => {
+                ["topic.protect", "topic.unprotect"]
+            }
+            Setting::Config(..) | Setting::Policy(_) => ["config.set", "config.unset"],
+            Setting::Acl(_) => ["acl.add", "acl.remove"],
+            Setting::Quota(..) => ["quota.set", "quota.unset"],
+            Setting::Password(..) => ["credential.set", "credential.remove"],
+        };
+        if self.now.is_some() { set } else { unset }
+    }
+}
+
+/// `topic orders`, or `all brokers`.
+pub(crate) fn resource_text(ConfigResource { kind, name }: &ConfigResource) -> String {
+    let kind = resource_type(*kind);
+    if name.is_empty() { format!("all {kind}s") } else { format!("{kind} {name}") }
+}
