@@ -47,7 +47,10 @@ fn set_retention(node: &Node, ms: &str) {
 
 /// The lines of `yakt tail` without time and author.
 fn change_lines(output: Output) -> Vec<String> {
-    let text = |line: &str| line.split_once("): ").map_or(line, |(_, text)| text).to_owned();
+    let text = |line: &str| {
+        let change = line.split_once("): ").map_or(line, |(_, text)| text);
+        change.rsplit_once("  [--request ").map_or(change, |(text, _)| text).to_owned()
+    };
     successful_stdout(output).lines().map(text).collect()
 }
 
@@ -78,9 +81,9 @@ fn cli_output_and_server_log_show_previous_values() {
     );
     let mut follow = follow.stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(follow.stdout.take().unwrap()).lines();
-    assert!(lines.next().unwrap().unwrap().ends_with("retention.ms = 5 (was not set)"));
+    assert!(lines.next().unwrap().unwrap().contains("retention.ms = 5 (was not set)  [--request "));
     set_retention(&node, "7");
-    assert!(lines.next().unwrap().unwrap().ends_with("retention.ms = 7 (was 5)"));
+    assert!(lines.next().unwrap().unwrap().contains("retention.ms = 7 (was 5)  [--request "));
     drop(lines);
     follow.wait().unwrap();
 

@@ -180,7 +180,7 @@ fn tail_names_the_requests_that_can_be_undone() {
     set_acl(ann, "orders", "app", true);
     set_password(ann, "app", Some("secret"));
     delete_topic(&node, "gone");
-    set_config(bob, BROKER, "1", "listener.name.ssl.ssl.keystore.location", Some("/new"));
+    set_config(bob, BROKER, "1", "listener.name.ssl.ssl.keystore.password", Some("/new"));
     for text in ["created orders", "keystore"] {
         assert!(!tail_line(root.path(), text).contains("--request"), "{text}");
     }
@@ -266,5 +266,39 @@ fn without_a_broker_only_the_defaults_of_topics_are_written() {
         (keys, retention(&node, "orders")),
         (vec!["num.io.threads".to_owned()], Some("5".to_owned()))
     );
+    node.stop();
+}
+
+#[test]
+fn code_is_void_when_the_same_step_would_lose_other_records() {
+    let root = temp_directory();
+    let node = node_with_broker(root.path(), "");
+    let author = Author(&node, "tool");
+    let inherit_retention = |topic| {
+        create_topic(&node, topic);
+        set_config(author, TOPIC, topic, "retention.ms", None);
+    };
+    let set_default = |value| set_config(author, BROKER, "", "log.retention.ms", Some(value));
+    let plan_for = |moment: &str, key| {
+        let args = ["restore", node.kafka_address(), "--at", moment, "--key", key];
+        successful_stdout(run_yakt(root.path(), &args))
+    };
+    let is_valid = |plan: &str| run_yakt(root.path(), &printed_command(plan)).status.success();
+    inherit_retention("orders");
+    set_default("8000");
+    let moment = end_offset(&node);
+    set_config(author, TOPIC, "orders", "retention.ms", Some("9000"));
+    let plan = plan_for(&moment, "topic:orders");
+    set_default("1000");
+    assert!(!is_valid(&plan), "the default is shorter than the plan has said");
+    set_default("8000");
+    assert!(is_valid(&plan));
+
+    set_default("9000");
+    let plan = plan_for(&moment, "broker:");
+    inherit_retention("fresh");
+    assert!(!is_valid(&plan), "the plan has not counted this topic");
+    set_config(author, TOPIC, "fresh", "retention.ms", Some("-1"));
+    assert!(is_valid(&plan));
     node.stop();
 }

@@ -131,13 +131,17 @@ def all_deletions_that_can_be_undone_are_named(look: Look) -> None:
         it.cluster.create(["b"], [[101]])
         it.sees(r"3 topics were deleted, the last at \S+ by User:ANONYMOUS: c, b, a\.")
         it.page.locator(".band").get_by_role("link", name="b", exact=True).click()
-        it.sees(r"An earlier topic of this name was deleted .* by User:ANONYMOUS, cleanup\.py.*Stop a broker now to save the records")
+        it.sees(
+            r"An earlier topic of this name was deleted .* by User:ANONYMOUS, cleanup\.py.*Stop a broker now to save the records"
+        )
         it.cluster.delete(*names)
         it.go("")
         it.sees(r"128 topics were deleted.*and 118 more")
         # One request has deleted them all.
         it.go("changes?q=t-077")
-        expect(it.main().locator(".what")).to_have_text([re.compile(r"^deleted t-077 and 124 more$"), re.compile("^created t-077")])
+        expect(it.main().locator(".what")).to_have_text(
+            [re.compile(r"^deleted t-077 and 124 more \(how to undo\)$"), re.compile("^created t-077")]
+        )
         it.main().locator(".changes a.time").first.click()
         expect(it.main().locator(".sentence")).to_have_text("deleted t-077")
         expect(it.main().locator(".differences li")).to_have_text([re.compile("^deleted t-077")])

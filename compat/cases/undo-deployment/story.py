@@ -8,7 +8,15 @@ import re
 import subprocess
 
 from confluent_kafka import Consumer, TopicPartition
-from confluent_kafka.admin import AclBinding, AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
+from confluent_kafka.admin import (
+    AclBinding,
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    NewTopic,
+    ResourceType,
+)
 
 from harness import clients
 from harness.node import run_yakt
@@ -51,7 +59,11 @@ class Deployment(SecuredCluster):
             self.add_broker(id, wait=False, version=version, **(shared | own))
         self.await_brokers()
         rights = [(ResourceType.BROKER, "kafka-cluster"), (ResourceType.TOPIC, "*")]
-        acls = [AclBinding(*it, "LITERAL", f"User:{user}", "*", "ALTER_CONFIGS", "ALLOW") for it in rights for user in ("ann", "bob")]
+        acls = [
+            AclBinding(*it, "LITERAL", f"User:{user}", "*", "ALTER_CONFIGS", "ALLOW")
+            for it in rights
+            for user in ("ann", "bob")
+        ]
         client = self.client("admin")
         for future in client.create_acls(acls).values():
             future.result()
@@ -70,12 +82,26 @@ class Deployment(SecuredCluster):
         operation = AlterConfigOpType.DELETE if value is None else AlterConfigOpType.SET
         entry = ConfigEntry(key, None if value is None else str(value), incremental_operation=operation)
         resource, client = ConfigResource(ResourceType[kind], name, incremental_configs=[entry]), self.client(user)
-        until(f"{key} is accepted", lambda: client.incremental_alter_configs([resource])[resource].exception(60) is None, pause=0.5)
+        until(
+            f"{key} is accepted",
+            lambda: client.incremental_alter_configs([resource])[resource].exception(60) is None,
+            pause=0.5,
+        )
 
     def alter_defaults(self, user: str, option: str, address: str, key: str, value: object) -> None:
         change = ["--delete-config", key] if value is None else ["--add-config", f"{key}={value}"]
-        words = [option, address, "--command-config", self.admin(user, f"{user}-secret"), "--entity-type", "brokers", "--entity-default"]
-        subprocess.run([*JAVA, "org.apache.kafka.tools.ConfigCommand", *words, "--alter", *change], capture_output=True, check=True)
+        words = [
+            option,
+            address,
+            "--command-config",
+            self.admin(user, f"{user}-secret"),
+            "--entity-type",
+            "brokers",
+            "--entity-default",
+        ]
+        subprocess.run(
+            [*JAVA, "org.apache.kafka.tools.ConfigCommand", *words, "--alter", *change], capture_output=True, check=True
+        )
 
     def create(self, topic: str) -> None:
         client = self.client("admin")
@@ -95,23 +121,35 @@ class Deployment(SecuredCluster):
         done = self.yakt("restore", *options)
         if "--confirm" in done.stdout:
             done = self.yakt("restore", *options, "--confirm", done.stdout.split()[-1])
-        text = "\n".join((done.stdout + done.stderr).splitlines()[1:])
+        text = "\n".join((done.stdout + done.stderr).splitlines()[1:]).replace(self.folder, "FOLDER")
         # The words of a refusal depend on the release of the broker that answers last.
-        say(re.sub(r"broker \d refuses it: .*(thread count).*", r"a broker refuses the \1", re.sub(r"offset \d+", "offset N", text)))
+        say(
+            re.sub(
+                r"broker \d refuses it: .*(thread count).*",
+                r"a broker refuses the \1",
+                re.sub(r"offset \d+", "offset N", text),
+            )
+        )
         say(f"exit status {done.returncode}")
 
     def say_records(self, check_topic: str) -> None:
         """When a topic that keeps nothing has lost its records, the others would have, too."""
         self.create(check_topic)
         self.alter("admin", "TOPIC", check_topic, "retention.ms", 1)
-        consumer = Consumer({"bootstrap.servers": self.at_brokers, "group.id": "offsets", **clients.QUIET, **self.login()})
+        consumer = Consumer(
+            {"bootstrap.servers": self.at_brokers, "group.id": "offsets", **clients.QUIET, **self.login()}
+        )
         is_empty = lambda: clients.watermarks(consumer, TopicPartition(check_topic, 0)) == (RECORDS, RECORDS)
         until(f"{check_topic} has lost its records", is_empty, pause=0.5)
         consumer.close()
         say(f"orders has {len(clients.read_all(self.at_brokers, 'orders', **self.login())[0])} records")
 
     def unapplied(self) -> list[str]:
-        return sorted(set(re.findall(r"Broker \d (?:applies|does not apply) .*?\.(?=[ \"])", self.yakt("status", "--json").stdout)))
+        return sorted(
+            set(
+                re.findall(r"Broker \d (?:applies|does not apply) .*?\.(?=[ \"])", self.yakt("status", "--json").stdout)
+            )
+        )
 
 
 def deploy_short_retention(cluster: Deployment) -> None:
@@ -147,7 +185,15 @@ def undo_at_rejecting_brokers(cluster: Deployment) -> None:
     at_controller = ("admin", "--bootstrap-controller", cluster.at_controllers)
     cluster.alter_defaults(*at_controller, "background.threads", 100)
     cluster.alter_defaults(*at_controller, "log.retention.ms", 365 * DAY)
-    say("\n".join(until("the status names both keys at both brokers", lambda: len(texts := cluster.unapplied()) == 4 and texts, pause=1)))
+    say(
+        "\n".join(
+            until(
+                "the status names both keys at both brokers",
+                lambda: len(texts := cluster.unapplied()) == 4 and texts,
+                pause=1,
+            )
+        )
+    )
     assert "correct_stored_config" in cluster.yakt("status", "--json").stdout
     cluster.undo("--since", since, "--principal", "User:bob", "--topic", "orders")
     cluster.say_records("check-2")

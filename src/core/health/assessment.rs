@@ -238,6 +238,19 @@ impl HealthAssessment {
             });
         }
         self.hide_settings_from(caller);
+        self.hide_unapplied_keys_from(caller);
+    }
+
+    fn hide_unapplied_keys_from(&mut self, caller: &ReadContext<'_>) {
+        let name = ProblemKind::UnappliedConfigs.name();
+        let authorizer = RequestAuthorizer::of(caller, ApiKey::DescribeConfigs);
+        if let Some(problem) = self.problems.iter_mut().find(|it| it.name == name)
+            && !authorizer.may_also(AclOperation::DescribeConfigs, AclResource::Cluster)
+        {
+            let text = "The keys and their values need DescribeConfigs on the cluster.";
+            problem.hint = text.into();
+            self.causes.insert(name.to_owned(), text.to_owned());
+        }
     }
 
     fn hide_settings_from(&mut self, caller: &ReadContext<'_>) {

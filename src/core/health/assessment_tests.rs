@@ -274,6 +274,23 @@ fn command_that_stores_a_setting_needs_describe_configs() {
 }
 
 #[test]
+fn values_that_a_broker_does_not_apply_need_describe_configs() {
+    let mut cluster = healthy_cluster();
+    let mut result = assess_after(&cluster, |it| {
+        it.reports[0].unapplied_configs =
+            vec![(1, "a=2.".into()), (7, "It is not registered.".into())];
+    });
+    assert_eq!(actions(&result), "correct_stored_config [1]");
+    assert!(result.problems[0].hint.contains("a=2"), "{result:?}");
+    cluster.settings.authorizer_is_set = true;
+    result.hide_from(&cluster.decision_context(0).view);
+    assert!(
+        !format!("{result:?}").contains("a=2") && result.problems[0].objects == ["1"],
+        "{result:?}"
+    );
+}
+
+#[test]
 fn registered_broker_that_runs_is_never_advised_to_be_formatted() {
     let with_foreign = |id| {
         assess_after(&healthy_cluster(), |it| {

@@ -75,8 +75,11 @@ pub(super) fn run_restore(args: &RestoreArgs) -> Result<()> {
         format_result(&plan, &shown_left).iter().try_for_each(|line| print_line(line))?;
     }
     result.context("not everything was restored; run the command again to continue")?;
-    check_complete(&plan)?;
-    if args.json { Ok(()) } else { print_line("Done.") }
+    let completion = check_complete(&plan);
+    if !args.json {
+        print_line(if completion.is_ok() { "Done." } else { "The other steps are written." })?;
+    }
+    completion
 }
 
 /// Fails if a chosen object stays as it is, in the metadata or at a broker.
@@ -210,6 +213,7 @@ impl<'a> RestoreRun<'a> {
         let mut kept = kept.chain(plan.other_differences.iter().map(|(reason, _)| *reason));
         let names_objects = !self.selection.topics.is_empty() || !self.args.request.is_empty();
         check_complete(plan).is_err()
+            || (plan.has_nothing_to_undo && !self.args.request.is_empty())
             || kept.any(|reason| match reason {
                 KeepReason::MissingOption("--remove-acls") => {
                     self.selection.kinds.acls || names_objects
@@ -232,10 +236,9 @@ impl<'a> RestoreRun<'a> {
         }
         let may_have_records =
             !plan.records_to_save.is_empty() || !plan.topics_with_unknown_delay.is_empty();
-        // The advice on saving records is what a preview of a deleted topic asks for.
-        if args.is_preview()
-            && (plan.has_steps() || (may_have_records && plan.obstacles.is_empty()))
-        {
+        // The advice on saving records is what a preview of a named topic asks for.
+        let is_advice = args.names_topics() && may_have_records && plan.obstacles.is_empty();
+        if args.is_preview() && (plan.has_steps() || is_advice) {
             return Ok(());
         }
         ensure!(plan.obstacles.is_empty(), "{}", plan.obstacles.join("; "));
@@ -244,9 +247,7 @@ impl<'a> RestoreRun<'a> {
             "nothing was restored, because brokers may still have records: save them as shown above, or add --empty"
         );
         ensure!(
-            args.request.is_empty()
-                || !plan.entries.is_empty()
-                || plan.other_differences.is_empty(),
+            args.request.is_empty() || !plan.has_nothing_to_undo,
             "no restore undoes that request"
         );
         check_complete(plan)

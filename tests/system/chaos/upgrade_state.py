@@ -71,7 +71,9 @@ class StoredState:
         self.command(self.old_program, f"demote {DEMOTED_BROKER}", "--yes")
         self.command(self.old_program, "replication-factor 2", "--topic", MOVING_TOPIC, "--yes")
         self.run.wait(WAIT_SECONDS, "the move has begun", lambda: self.is_moving(leader))
-        self.operations = self.run.wait(WAIT_SECONDS, "the move is listed", lambda: leader.request_json("/v1/moves")[0]["operations"])
+        self.operations = self.run.wait(
+            WAIT_SECONDS, "the move is listed", lambda: leader.request_json("/v1/moves")[0]["operations"]
+        )
         self.command(self.old_program, "backup", "-o", self.backups)
 
     def check(self) -> None:
@@ -103,7 +105,9 @@ class StoredState:
             lambda: read(f"/v1/topics/{led_topic}?consistent=true")["partitions"][0]["leader"] == OTHER_BROKER,
         )
         brokers = read("/v1/brokers?consistent=true")["brokers"]
-        self.expect(f"the demoted brokers at {node.id}", [it["id"] for it in brokers if it["demoted"]], [DEMOTED_BROKER])
+        self.expect(
+            f"the demoted brokers at {node.id}", [it["id"] for it in brokers if it["demoted"]], [DEMOTED_BROKER]
+        )
         self.expect(f"the moves at {node.id}", read("/v1/moves")["operations"], self.operations)
         self.run.wait(WAIT_SECONDS, f"{node.id} shows the move", lambda: self.is_moving(node))
 
@@ -128,7 +132,9 @@ class StoredState:
 
         def is_in_place() -> bool:
             records = [json.loads(line) for line in self.command(self.new_program, "dump").splitlines()]
-            configs = [it["data"] for it in records if it["type"] == "CONFIG_RECORD" and it["data"]["name"].startswith("yakt.")]
+            configs = [
+                it["data"] for it in records if it["type"] == "CONFIG_RECORD" and it["data"]["name"].startswith("yakt.")
+            ]
             return {it["resourceName"] for it in configs} == {resource_name} and {it["name"] for it in configs} >= KEYS
 
         self.run.wait(WAIT_SECONDS, f"the state is the configuration of broker '{resource_name}'", is_in_place)

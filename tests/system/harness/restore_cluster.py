@@ -1,6 +1,5 @@
 """A cluster whose topics are deleted and restored, with the commands of the manual."""
 
-
 from harness import clients
 from harness.node import run_yakt
 from harness.progress import note, say, until
@@ -53,6 +52,10 @@ class RestoreCluster(StockCluster):
 
         def counts() -> set[int] | None:
             partitions = clients.described(client, topic).values()
-            return {len(it.isrs) for it in partitions} if all(len(it.isrs) == len(it.replicas) for it in partitions) else None
+            return (
+                {len(it.isrs) for it in partitions}
+                if all(len(it.isrs) == len(it.replicas) for it in partitions)
+                else None
+            )
 
         say(f"  {topic} has {until(f'{topic} is in sync', counts)} replicas in sync")

@@ -38,7 +38,9 @@ class Release(Namespace):
 
     def wait_for_voters(self, count: int) -> None:
         expected = list(range(3000, 3000 + count))
-        self.wait_until(f"{count} voters", lambda: sorted(it["id"] for it in self.ask("/v1/quorum")["voters"]) == expected)
+        self.wait_until(
+            f"{count} voters", lambda: sorted(it["id"] for it in self.ask("/v1/quorum")["voters"]) == expected
+        )
 
     def expect_refusal(self, values: str, reason: str) -> None:
         assert reason in self.run(f"{UPGRADE} --set '{values}'", status=1), values
@@ -113,16 +115,22 @@ def resize(release: Release) -> None:
 
 
 def upgrade(release: Release) -> None:
-    cluster.call("git", "-C", cluster.REPOSITORY, "archive", "-o", release.folder / "old.tar", f"{OLD_CHART}:packaging/helm")
+    cluster.call(
+        "git", "-C", cluster.REPOSITORY, "archive", "-o", release.folder / "old.tar", f"{OLD_CHART}:packaging/helm"
+    )
     release.add("values.yaml", "clusterId: 4L6g3nShT-eMCtK--X86sw", "config: {num.partitions: 7}")
     version = ARGUMENTS.image.partition(":")[2]
-    release.run(f"tar xf old.tar && helm install kafka-controllers ./yakt -f values.yaml --set image.tag={version} --wait")
+    release.run(
+        f"tar xf old.tar && helm install kafka-controllers ./yakt -f values.yaml --set image.tag={version} --wait"
+    )
     voters = release.ask("/v1/quorum")["voters"]
     release.follow("Upgrade with Helm", "upgrade.md")
     release.run(f"kubectl rollout status statefulset/{NAME} && helm test kafka-controllers")
     directories = [[voter["directory_id"] for voter in it] for it in (voters, release.ask("/v1/quorum")["voters"])]
     assert directories[0] == directories[1], directories
-    pod = release.run(f"kubectl get pod {NAME}-0 -o jsonpath='{{..runAsUser}} {{..readinessProbe.initialDelaySeconds}}'")
+    pod = release.run(
+        f"kubectl get pod {NAME}-0 -o jsonpath='{{..runAsUser}} {{..readinessProbe.initialDelaySeconds}}'"
+    )
     assert pod == "1000 35", pod
 
 
@@ -130,8 +138,12 @@ def secured(release: Release) -> None:
     # The image alone, as OpenShift runs it.
     context = {"spec": {"securityContext": {"runAsUser": 1000680000, "runAsGroup": 0}}}
     release.run(f"kubectl run alone --image {ARGUMENTS.image} --overrides '{json.dumps(context)}'")
-    release.wait_until("it is healthy", lambda: "is healthy" in release.run("kubectl exec alone -- yakt status", status=None))
-    release.run("kubectl delete pod alone && kubectl label namespace $NAMESPACE pod-security.kubernetes.io/enforce=restricted")
+    release.wait_until(
+        "it is healthy", lambda: "is healthy" in release.run("kubectl exec alone -- yakt status", status=None)
+    )
+    release.run(
+        "kubectl delete pod alone && kubectl label namespace $NAMESPACE pod-security.kubernetes.io/enforce=restricted"
+    )
 
     release.add(
         "values.yaml",
@@ -145,7 +157,9 @@ def secured(release: Release) -> None:
     release.scheme = "https"
     release.curl += " --cacert ca.crt"
     assert "error: 401" in release.run(f"{release.curl} https://{release.host(0)}:5012/v1/quorum", status=22)
-    token = release.run("kubectl exec kafka-controllers-yakt-0 -- yakt token -c /mnt/shared/config/server.properties").strip()
+    token = release.run(
+        "kubectl exec kafka-controllers-yakt-0 -- yakt token -c /mnt/shared/config/server.properties"
+    ).strip()
     release.run(f"{release.curl} -u operator:{token} https://{release.host(0)}:5012/v1/quorum")
     release.curl += f" -u admin:{PASSWORD}"
 
@@ -192,7 +206,9 @@ def rollouts(release: Release) -> None:
 
 
 # node.sh lets DNS cache the names of the namespace rollouts-dns-cache.
-SCENARIOS = {it.__name__: it for it in (recovery, resize, upgrade, secured, rollouts)} | {"rollouts-dns-cache": rollouts}
+SCENARIOS = {it.__name__: it for it in (recovery, resize, upgrade, secured, rollouts)} | {
+    "rollouts-dns-cache": rollouts
+}
 
 
 def load_images() -> None:

@@ -9,7 +9,9 @@ use std::fmt;
 use kafka_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 
 use super::ConfigSource;
-use super::config_keys::{self, BROKER, ConfigType, UpdateMode, is_broker_access_key, is_secret};
+use super::config_keys::{
+    self, BROKER, ConfigType, UpdateMode, is_broker_access_key, is_secret_at_broker,
+};
 use super::values::canonical;
 use crate::base::ids::{BrokerId, ConfigKind, ConfigResource};
 use crate::base::text::normalization::list;
@@ -58,7 +60,7 @@ pub struct UnappliedKey {
 impl fmt::Display for UnappliedKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { broker: BrokerId(id), key, expected, applied } = self;
-        if is_secret(ConfigKind::Broker, key) {
+        if is_secret_at_broker(ConfigKind::Broker, key) {
             return write!(f, "Broker {id} does not apply the stored {key}");
         }
         let [expected, applied] = [expected, applied].map(|it| it.as_deref().unwrap_or("no value"));
@@ -213,16 +215,17 @@ mod tests {
             ("log.retention.ms", &[], Some("60000||"), "should apply no value"),
             ("log.retention.ms", &[("", "7d")], Some("||"), "applies no value"),
             ("num.partitions", &[("", "3")], Some("1|1|ro"), "should apply 3"),
-            (STORE, &[("1", "/new")], None, "does not apply the stored listener.name.ssl"),
+            (STORE, &[("1", "/new")], None, "and should apply /new"),
+            (STORE, &[("1", "/new")], Some("/old||ro"), "applies /old for"),
             (
-                STORE,
-                &[("1", "/new")],
-                Some("/old||ro"),
-                "does not apply the stored listener.name.ssl",
+                "listener.name.ssl.ssl.key.password",
+                &[("1", "leak")],
+                None,
+                "does not apply the stored",
             ),
         ] {
             let text = findings(key, stored, reported);
-            assert!(text.contains(expected) && !text.contains('/'), "{key}: {text}");
+            assert!(text.contains(expected) && !text.contains("leak"), "{key}: {text}");
         }
     }
 

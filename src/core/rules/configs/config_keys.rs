@@ -140,6 +140,15 @@ pub fn is_secret(kind: ConfigKind, key: &str) -> bool {
         && find(BROKER, key).is_none_or(ConfigKey::is_sensitive)
 }
 
+/// [`is_secret`] as a broker judges it: the key of one listener has the type of the key without that prefix.
+pub fn is_secret_at_broker(kind: ConfigKind, key: &str) -> bool {
+    let of_listener = key.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.'));
+    match of_listener.filter(|_| kind == ConfigKind::Broker) {
+        Some((_, base_key)) => find(BROKER, base_key).is_none_or(ConfigKey::is_sensitive),
+        None => is_secret(kind, key),
+    }
+}
+
 /// Whether this is a key of brokers for listeners, TLS, SASL or log directories. Their values name files, secrets and
 /// hosts that the metadata does not have, so an earlier value may no longer work, or may have been withdrawn.
 pub fn is_broker_access_key(kind: ConfigKind, key: &str) -> bool {
@@ -161,6 +170,11 @@ pub fn is_broker_access_key(kind: ConfigKind, key: &str) -> bool {
 /// The broker key that dynamically sets the default of this topic key.
 pub fn broker_key_behind(topic_key: &str) -> Option<&'static str> {
     Some(find(TOPIC, topic_key)?.behind.first()?.name)
+}
+
+/// The broker keys that dynamically set a default of topics.
+pub fn topic_default_keys() -> impl Iterator<Item = &'static str> {
+    TOPIC.iter().filter_map(|key| Some(key.behind.first()?.name))
 }
 
 /// The beginnings of the keys that hold the rules for topics, and the topics that are protected by name.

@@ -203,6 +203,8 @@ pub struct RecordLoss {
     pub key: &'static str,
     /// `retention.ms changes from 604800000 (7d) to 3600000 (1h)`.
     pub text: String,
+    /// The new values, on all brokers that can lose records by them.
+    pub new_values: BTreeSet<String>,
 }
 
 /// The changes from `before` to `after` with which a broker of this topic can lose records: at most one for each key.
@@ -217,9 +219,13 @@ pub fn find_record_losses(
         let [old_values, new_values] = values.each_ref().map(|it| it.on_broker(broker));
         let has_effect = |key: &str| has_effect(key, &new_values) != Some(false);
         for ((key, old), new) in KEYS.iter().zip(old_values).zip(&new_values) {
-            if old != *new && has_effect(key.name) && losses.iter().all(|loss| loss.key != key.name)
-            {
-                losses.extend(judge_change(key, old, new));
+            let is_changed = old != *new && has_effect(key.name);
+            let Some(loss) = is_changed.then(|| judge_change(key, old, new)).flatten() else {
+                continue;
+            };
+            match losses.iter_mut().find(|known| known.key == key.name) {
+                Some(known) => known.new_values.extend(loss.new_values),
+                None => losses.push(loss),
             }
         }
     }
@@ -253,7 +259,7 @@ fn judge_change(
     if let (Unknown(_, reason), _) | (_, Unknown(_, reason)) = (old, new) {
         text += &format!(" (that file is unknown: {reason})");
     }
-    Some(RecordLoss { key: key.name, text })
+    Some(RecordLoss { key: key.name, text, new_values: [new.text(key.name)].into() })
 }
 
 #[cfg(test)]

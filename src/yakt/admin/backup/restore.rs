@@ -106,10 +106,14 @@ pub(crate) struct RestorePlan {
     pub unapplied: Vec<String>,
     /// The written keys that a broker has not confirmed, as sentences.
     pub unverified: Vec<String>,
+    /// Whether the chosen requests have changed no setting, and have deleted no topic.
+    pub has_nothing_to_undo: bool,
     /// The chosen topics that were deleted, and whether each is restored.
     chosen_topics: BTreeMap<TopicId, bool>,
     /// The chosen keys of brokers that have changed, even if they have their earlier values again.
     chosen_broker_keys: BTreeSet<String>,
+    /// All that the steps can do to single topics. The code covers it, also where a line names only the first topic.
+    topic_harms: BTreeSet<harm::TopicHarm>,
     /// The files by which configurations are judged.
     node_files: NodeFiles,
 }

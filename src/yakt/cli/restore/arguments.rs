@@ -24,7 +24,7 @@ pub(in crate::cli) struct RestoreArgs {
     /// '2026-11-24 08:10' (local time unless it has a zone), or an offset.
     #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse)]
     pub(super) since: Option<TimeOption>,
-    /// Undo no change after this time or offset.
+    /// Undo only the changes before this time or offset, as yakt tail prints them.
     #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse,
         requires = "source", conflicts_with = "from")]
     pub(super) until: Option<TimeOption>,

@@ -19,7 +19,7 @@ use yakt_core::rules::access::acls::ReadableAcl;
 /// Most topics in the advice on their records. The lists of a plan have no limit.
 const SHOWN_MAX: usize = 50;
 const LEFT_HEADING: &str = "Chosen, but not restored:";
-const UNAPPLIED_HEADING: &str = "Stored, but not applied:";
+const UNAPPLIED_HEADING: &str = "Stored before this plan, but not applied:";
 /// What `--empty` does to a restored topic.
 pub(super) const EMPTY_TOPIC_TEXT: &str = "brokers delete the records that they still have";
 
@@ -296,6 +296,7 @@ pub(super) fn format_difference(difference: &Difference, is_step: bool) -> Strin
 fn format_value(Difference { setting, earlier, now, .. }: &Difference, is_step: bool) -> String {
     let text = |value: &Option<SettingValue>| match value {
         Some(_) if setting.is_secret() => "(secret)".to_owned(),
+        Some(SettingValue::Text(text)) if text.is_empty() => "(empty)".to_owned(),
         Some(value) => value.to_string(),
         None => "not set".to_owned(),
     };

@@ -208,8 +208,10 @@ async fn find_history(
     if let Some(client) = args.cluster_options.http_client()? {
         return Ok(client);
     }
-    let login = command_config.or(controllers.file.as_deref().filter(|_| node.is_none()));
-    let client = controllers.find_http_client(login, node.unwrap_or(&Settings::default())).await;
+    // The file of a broker has its login.
+    let file_of_broker = controllers.file.as_deref().filter(|_| node.is_none());
+    let settings = node.cloned().unwrap_or_default();
+    let client = controllers.find_http_client(command_config.or(file_of_broker), &settings).await;
     client.context(
         "only HTTP knows the requests of the history. Run the command on a controller with -c FILE, or use --at with \
          --topic, --user or --key",

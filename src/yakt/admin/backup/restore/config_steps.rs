@@ -22,7 +22,7 @@ use yakt_core::base::ids::{BrokerId, ConfigKind, ConfigResource};
 use yakt_core::base::text::phrases::nodes_text;
 use yakt_core::image::Image;
 use yakt_core::rules::configs::applied_configs::KeyCheck;
-use yakt_core::rules::configs::config_keys::{TOPIC, broker_key_behind};
+use yakt_core::rules::configs::config_keys::topic_default_keys;
 use yakt_core::rules::policy::record_loss::{NodeFiles, coupled_keys};
 
 /// A value counts as one more entry of a request for this many bytes, which limits its size.
@@ -44,10 +44,6 @@ const REFUSALS: [ResponseError; 4] = [
 type ConfigErrors = BTreeMap<ConfigResource, (ResponseError, String)>;
 /// Why each key is left.
 type KeyReasons = BTreeMap<Setting, String>;
-
-fn topic_defaults() -> impl Iterator<Item = &'static str> {
-    TOPIC.iter().filter_map(|key| broker_key_behind(key.name))
-}
 
 impl RestorePlan {
     /// Leaves the configurations that are refused, that no broker can judge, or that have no safe place in the order.
@@ -94,7 +90,7 @@ impl RestorePlan {
         self.leave_steps(|step| {
             let Setting::Config(resource, key) = &step.setting else { return None };
             let needs_broker =
-                resource.kind == ConfigKind::Broker && topic_defaults().all(|it| it != key);
+                resource.kind == ConfigKind::Broker && topic_default_keys().all(|it| it != key);
             if !needs_broker || brokers.reachable_for(&resource.name).next().is_some() {
                 return None;
             }
@@ -243,8 +239,8 @@ fn unconfirmed_at(
     changed_keys: BTreeSet<String>,
 ) -> BTreeSet<String> {
     let Ok(applied) = &brokers.answers[&id] else { return changed_keys };
-    let keys =
-        topic_defaults().filter(|key| matches!(applied.check(image, key), KeyCheck::Unapplied(_)));
+    let keys = topic_default_keys()
+        .filter(|key| matches!(applied.check(image, key), KeyCheck::Unapplied(_)));
     keys.map(str::to_owned).collect()
 }
 

@@ -2,7 +2,8 @@
 //!
 //! It names the offset of the state for which the plan was made, and has a digest of the steps and their harms. The
 //! command makes that plan again from the log, and accepts the code if each step that is left is one of its steps. So
-//! the code is void if a step has changed or was added, and stays valid when the restore is broken off.
+//! the code is void if a step has changed or was added, or now harms a topic in another way. It stays valid when the
+//! restore is broken off.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -57,6 +58,7 @@ impl RestorePlan {
             write!(text, " {:?} {} {harms:?}", difference.setting, public_identity(difference))
                 .ok();
         }
+        write!(text, " {:?}", self.topic_harms).ok();
         PlanCode { offset, digest: confirmation_code(&text) }
     }
 
@@ -93,6 +95,7 @@ impl RestorePlan {
             })
         };
         shown.code(&comparison.cluster_id, selection, code.offset) == *code
+            && self.topic_harms.is_subset(&shown.topic_harms)
             && self.entries.iter().filter(|entry| entry.is_step()).all(was_shown)
             && self.topics.iter().all(|topic| shown.chosen_topics.contains_key(&topic.topic_id))
     }

@@ -148,7 +148,11 @@ impl DifferenceFinder<'_> {
         let configs = ConfigsWithoutMoves::of(earlier);
         for topic in earlier.topics() {
             let present_count = later.topic(topic.id()).map(|it| it.partitions().count());
-            if present_count.is_none_or(|count| count < topic.partitions().count()) {
+            // An interrupted restore can lack partitions that were added before the deletion.
+            let deletion = self.comparison.deleted_topics.get(topic.id());
+            let full_count =
+                deletion.map_or_else(|| topic.partitions().count(), |it| it.partitions.len());
+            if present_count.is_none_or(|count| count < full_count) {
                 self.add_topic(DeletedTopic::from_view(topic, &configs));
             }
         }
@@ -158,6 +162,7 @@ impl DifferenceFinder<'_> {
     fn add_reverts(&mut self, requests: &ChosenRequests) {
         let Reverts { settings, deleted_topics } =
             Reverts::find(self.comparison, self.later, requests);
+        self.plan.has_nothing_to_undo = settings.is_empty() && deleted_topics.is_empty();
         let deletions =
             deleted_topics.iter().filter_map(|id| self.comparison.deleted_topics.get(*id));
         let mut topics: BTreeMap<_, _> = deletions.map(|topic| (topic.id, topic.clone())).collect();

@@ -1,7 +1,7 @@
 //! Says which steps of a plan can lose records, stop writes, or give or take access. This only orders the plan for its
 //! reader: every step needs the code, because no list of harms is complete.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Difference, RestorePlan, Setting};
 use yakt_core::base::ids::{ConfigKind, ConfigResource};
@@ -11,7 +11,8 @@ use yakt_core::rules::access::acls::ALLOW;
 use yakt_core::rules::configs::MIN_INSYNC_REPLICAS;
 use yakt_core::rules::policy::TopicPolicy;
 use yakt_core::rules::policy::record_loss::{
-    ConfigState, InheritedValues, count_stopped_partitions, find_record_losses, record_keeping_key,
+    ConfigState, InheritedValues, RecordLoss, count_stopped_partitions, find_record_losses,
+    record_keeping_key,
 };
 
 /// What a step can do, the worst first.
@@ -26,6 +27,8 @@ pub(crate) enum Harm {
 type KeepingKey = (Option<String>, &'static str);
 /// The affected topics, each with the rest of a sentence about it.
 type TopicEffects = Vec<(String, String)>;
+/// What a plan does to a topic: the harm, the topic, the key, and its new value if the extent of the harm depends on it.
+pub(super) type TopicHarm = (Harm, String, &'static str, Option<String>);
 
 fn keeping_key(setting: &Setting) -> Option<KeepingKey> {
     let Setting::Config(resource, name) = setting else { return None };
@@ -42,11 +45,16 @@ impl RestorePlan {
     /// Notes the harms of all steps together, in the state `image`.
     pub(crate) fn judge_steps(&mut self, image: &Image) {
         let image_after = self.image_after_steps(image);
-        let effects = self.effects_on_topics(image, &image_after);
+        let mut topic_harms = BTreeSet::new();
+        let effects = self.effects_on_topics(image, &image_after, &mut topic_harms);
         let unprotected = match self.policy_steps().is_empty() {
             true => Vec::new(),
             false => unprotected_topics(image, &image_after),
         };
+        topic_harms.extend(
+            unprotected.iter().map(|it| (Harm::LosesRecords, it.clone(), "protection", None)),
+        );
+        self.topic_harms = topic_harms;
         for entry in self.entries.iter_mut().filter(|entry| entry.is_step()) {
             let setting = &entry.difference.setting;
             let of_key = keeping_key(setting).and_then(|key| effects.get(&key));
@@ -69,6 +77,7 @@ impl RestorePlan {
         &self,
         image: &Image,
         image_after: &Image,
+        topic_harms: &mut BTreeSet<TopicHarm>,
     ) -> BTreeMap<KeepingKey, BTreeMap<Harm, TopicEffects>> {
         let mut effects: BTreeMap<_, BTreeMap<_, TopicEffects>> = BTreeMap::new();
         if !self.depends_on_files() {
@@ -88,19 +97,23 @@ impl RestorePlan {
                 continue;
             }
             let is_own = |key: &str| own_steps.is_some_and(|steps| steps.contains_key(key));
-            let mut add = |key: &'static str, harm, text| {
+            let mut add = |key: &'static str, harm, value, text| {
+                topic_harms.insert((harm, topic.name().to_owned(), key, value));
                 let cause = (is_own(key).then(|| topic.name().to_owned()), key);
                 let topics = effects.entry(cause).or_default().entry(harm).or_default();
                 if topics.last().is_none_or(|(name, _)| name != topic.name()) {
                     topics.push((topic.name().to_owned(), text));
                 }
             };
-            for loss in find_record_losses(topic, before, after) {
-                add(
-                    loss.key,
-                    Harm::LosesRecords,
-                    format!("can lose records, because {}", loss.text),
-                );
+            for RecordLoss { key, text, new_values } in find_record_losses(topic, before, after) {
+                for value in new_values {
+                    add(
+                        key,
+                        Harm::LosesRecords,
+                        Some(value),
+                        format!("can lose records, because {text}"),
+                    );
+                }
             }
             if !is_own(MIN_INSYNC_REPLICAS) && !default_keys.contains(&MIN_INSYNC_REPLICAS) {
                 continue;
@@ -112,7 +125,7 @@ impl RestorePlan {
                 let text = format!(
                     "can lose records, because the eligible leader replicas of {partitions} are cleared"
                 );
-                add(MIN_INSYNC_REPLICAS, Harm::LosesRecords, text);
+                add(MIN_INSYNC_REPLICAS, Harm::LosesRecords, None, text);
             }
             let stopped = count_stopped_partitions(topic, before, after);
             if stopped > 0 {
@@ -120,7 +133,7 @@ impl RestorePlan {
                 let text = format!(
                     "can refuse producers with acks=all, because the ISR of {partitions} is too small"
                 );
-                add(MIN_INSYNC_REPLICAS, Harm::StopsWrites, text);
+                add(MIN_INSYNC_REPLICAS, Harm::StopsWrites, None, text);
             }
         }
         effects

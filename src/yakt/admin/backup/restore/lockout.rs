@@ -34,8 +34,6 @@ pub(crate) struct ClusterLogins {
     pub(super) caller: CallerLogin,
     /// `None`: any user may be one.
     pub(super) super_users: Option<BTreeSet<String>>,
-    /// The user with whose password the controller logs in.
-    pub(super) controller_user: Option<String>,
     /// Whether a resource without ACLs is known to be closed.
     pub(super) denies_by_default: bool,
 }
@@ -63,17 +61,17 @@ impl ClusterLogins {
             Some(token) => token.owner.clone(),
             None => format!("User:{user}"),
         });
-        let caller = match principal.clone() {
+        let caller = match principal {
             Some(principal) => CallerLogin::Principal(principal),
             None if !security.logs_in() => CallerLogin::Principal(ANONYMOUS.to_owned()),
             None if is_node_login => CallerLogin::OfController,
             None => CallerLogin::Unknown,
         };
-        if let Some(settings) = node {
+        // Default settings, as without any file, say nothing about the authorizer of the cluster.
+        if let Some(settings) = node.filter(|settings| settings.authorizer_is_set) {
             return Self {
                 caller,
-                super_users: settings.authorizer_is_set.then(|| settings.super_users.clone()),
-                controller_user: principal.filter(|_| is_node_login),
+                super_users: Some(settings.super_users.clone()),
                 denies_by_default: !settings.allow_everyone_if_no_acl_found,
             };
         }
@@ -252,7 +250,6 @@ impl LockoutCheck<'_> {
             return Some(CALLER_REASON);
         }
         let is_known_to_have_right = self.is_super_user(&user)
-            || self.logins.controller_user.as_ref() == Some(&user)
             || self.users_at_brokers.contains(&*user)
             || (self.has_right_of_node(&user)
                 && self.acls.entries.iter().any(|it| it.principal == user));

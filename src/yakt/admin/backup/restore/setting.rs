@@ -11,7 +11,7 @@ use yakt_core::image::{Image, QuotaEntity};
 use yakt_core::moves::ConfigsWithoutMoves;
 use yakt_core::records::{AccessControlEntryRecord, UserScramCredentialRecord};
 use yakt_core::rules::access::acls::TOPIC;
-use yakt_core::rules::configs::config_keys::is_secret;
+use yakt_core::rules::configs::config_keys::is_secret_at_broker;
 use yakt_core::rules::policy::PROTECTED_PREFIX;
 use yakt_core::rules::stored_state::{StoredFeature, StoredState};
 
@@ -125,7 +125,7 @@ impl Setting {
 
     pub(crate) fn is_secret(&self) -> bool {
         match self {
-            Self::Config(resource, key) => is_secret(resource.kind, key),
+            Self::Config(resource, key) => is_secret_at_broker(resource.kind, key),
             Self::Password(..) => true,
             Self::Policy(_) | Self::Acl(_) | Self::Quota(..) => false,
         }

@@ -90,7 +90,6 @@ fn logins_of(caller: &str) -> ClusterLogins {
     ClusterLogins {
         caller: CallerLogin::Principal(format!("User:{caller}")),
         super_users: Some(["User:root".to_owned()].into()),
-        controller_user: None,
         denies_by_default: true,
     }
 }
