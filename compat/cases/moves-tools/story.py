@@ -19,7 +19,9 @@ class ToolsCluster(MovesCluster, MigrationCluster):
     def reassign(self, words: str, topic: str, partition: int, replicas: list[int]) -> str:
         path = os.path.join(self.folder, "reassignment.json")
         with open(path, "w") as file:
-            json.dump({"version": 1, "partitions": [{"topic": topic, "partition": partition, "replicas": replicas}]}, file)
+            json.dump(
+                {"version": 1, "partitions": [{"topic": topic, "partition": partition, "replicas": replicas}]}, file
+            )
         tool = f"kafka-reassign-partitions --bootstrap-server {self.servers()}"
         return self.tools(f"{tool} {words} --reassignment-json-file {path}")
 
@@ -70,7 +72,9 @@ def kafkas_tool(cluster: ToolsCluster) -> None:
     until("the tool's move ends", lambda: cluster.replicas()["other", 0] == [2])
     cluster.reassign("--verify", "other", 0, [2])
     say(f"--execute --additional and --verify beside it: the state is {cluster.await_state('moving')['state']}")
-    for kind, name in (("TOPIC", "other"), ("BROKER", "1"), ("BROKER", "2"), ("BROKER", "3")):
+    # Kafka's tool also throttles each topic that happens to move while it runs.
+    topics = [("TOPIC", name) for name in ("other", "account", "__consumer_offsets")]
+    for kind, name in [*topics, ("BROKER", "1"), ("BROKER", "2"), ("BROKER", "3")]:
         for side in ("leader", "follower"):
             key = f"{side}.replication.throttled.{'replicas' if kind == 'TOPIC' else 'rate'}"
             clients.alter(cluster.servers(), kind, name, key, None)
@@ -101,7 +105,10 @@ def migration(cluster: ToolsCluster, migrate_back: Callable[[], None]) -> None:
     cluster.await_copies()
     migrate_back()
     admin = clients.admin(cluster.servers())
-    until("the moves end", lambda: [sorted(it.replicas) for it in clients.described(admin, "last").values()] == [[1, 2]] * 3)
+    until(
+        "the moves end",
+        lambda: [sorted(it.replicas) for it in clients.described(admin, "last").values()] == [[1, 2]] * 3,
+    )
     say("Apache's controllers took the quorum back, and completed the running moves")
     cluster.check_no_throttle()
     defaults = f"kafka-configs --bootstrap-server {cluster.servers()} --describe --entity-type brokers --entity-default"

@@ -195,6 +195,8 @@ class MigrationCluster(StockCluster):
             self.controllers[id].start(wait=False)
 
         words = ["hand-back", at_old, "--to", successors, *options]
+        if code := re.search(r"moves are running.* --confirm (\w+)", run_yakt(*words, seconds=90).stderr):
+            words += ["--confirm", code[1]]
         until("the heirs follow", lambda: run_yakt(*words, seconds=90).returncode == 0)
         self.transfer_quorum(*words)
 
