@@ -135,6 +135,26 @@ impl ChangeDescription {
             && !(self.values.is_empty() && self.before.is_empty())
     }
 
+    /// Removes the other keys from a change of a configuration, also from its text.
+    pub fn retain_configs(&mut self, is_kept: impl Fn(&str) -> bool) {
+        if self.values.keys().all(|name| is_kept(name)) {
+            return;
+        }
+        for values in [&mut self.values, &mut self.before, &mut self.defaults] {
+            values.retain(|name, _| is_kept(name));
+        }
+        let phrase = |(name, value): (&String, &Option<String>)| {
+            let value = value.as_ref().map(|value| format!(" = {value}"));
+            let old_value =
+                self.before.get(name).and_then(Option::as_ref).map(|it| format!(" (was {it})"));
+            format!("{name}{}{}", value.unwrap_or_default(), old_value.unwrap_or_default())
+        };
+        let phrases = Vec::from_iter(self.values.iter().map(phrase)).join(", ");
+        let subject = self.text.split(": ").next().unwrap_or_default();
+        let ending = if self.action == "config.unset" { " reset to default" } else { "" };
+        self.text = format!("{subject}: {phrases}{ending}");
+    }
+
     /// Removes that configuration. In the text, it follows the name and the size of the topic.
     pub fn remove_topic_configs(&mut self) {
         let first_name = self.values.keys().next();

@@ -30,6 +30,7 @@ use crate::rules::configs::config_keys::{CLIENT_METRICS, ConfigKey, GROUP};
 use crate::rules::configs::created_topic_configs::put_length;
 use crate::rules::configs::values::canonical;
 use crate::rules::configs::{ConfigLayers, ConfigSource, Overrides, overrides};
+use crate::rules::stored_state::can_name_topics;
 use crate::rules::topics::topic_names::check_topic_name;
 pub use broker_keys::{configs_applied_by_brokers, effective_layers};
 use broker_keys::{describe_broker, describe_cluster_defaults, synonyms_with_values};
@@ -98,9 +99,10 @@ fn resource_results(
         unknown_resource.map(|resource| unexpected_type_error(resource.resource_type));
     let layers = LazyCell::new(|| effective_layers(view));
     let authorizer = RequestAuthorizer::of(view, ApiKey::DescribeConfigs);
+    let mut sees_all_topics = None;
     let mut response_bytes = 0;
     request.resources.iter().map(move |resource| {
-        let describe_result = match &request_error {
+        let mut describe_result = match &request_error {
             Some(refusal) => Err(refusal.clone()),
             None if response_bytes >= bytes_max => Err(response_too_large()),
             None => authorizer
@@ -110,6 +112,13 @@ fn resource_results(
                 )
                 .and_then(|()| describe_resource(view, &layers, resource)),
         };
+        if let Ok(entries) = &mut describe_result
+            && resource.resource_type == ConfigKind::Broker as i8
+            && !*sees_all_topics
+                .get_or_insert_with(|| authorizer.may_with_all_topics(AclOperation::Describe))
+        {
+            entries.retain(|entry| !can_name_topics(&entry.name));
+        }
         // Keys that were not requested count as well, because they were looked up.
         let entries = describe_result.iter().flatten();
         response_bytes +=

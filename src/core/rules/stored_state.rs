@@ -59,6 +59,8 @@ pub struct StoredFeatureRow {
     pub commands: &'static str,
     /// Whether controllers describe its keys among the defaults for all brokers, as they do for what an operator has requested.
     pub is_described: bool,
+    /// Whether its keys or values can name topics. Only a user who may describe all topics sees them.
+    names_topics: bool,
     /// Whether `yakt restore` brings it back. An operation belongs to its time.
     pub is_restored: bool,
     /// Whether `yakt hand-back` deletes it. Apache's controllers ignore it, and it would take effect again after a later
@@ -77,6 +79,7 @@ impl StoredFeature {
                 has_key: |key| move_intent::KEYS.contains(&key),
                 commands: "yakt decommission, yakt rebalance, yakt replication-factor or yakt moves",
                 is_described: true,
+                names_topics: true,
                 is_restored: false,
                 ends_with_migration: true,
             },
@@ -84,6 +87,7 @@ impl StoredFeature {
                 has_key: |key| POLICY_PREFIXES.iter().any(|prefix| key.starts_with(prefix)),
                 commands: "yakt policy",
                 is_described: true,
+                names_topics: true,
                 is_restored: true,
                 ends_with_migration: false,
             },
@@ -91,6 +95,7 @@ impl StoredFeature {
                 has_key: |key| demotions::parse_key(key).is_some(),
                 commands: "yakt demote",
                 is_described: true,
+                names_topics: false,
                 is_restored: false,
                 ends_with_migration: true,
             },
@@ -98,6 +103,7 @@ impl StoredFeature {
                 has_key: |key| undersized_topics::parse_key(key).is_some(),
                 commands: "yakt replication-factor",
                 is_described: false,
+                names_topics: true,
                 is_restored: false,
                 ends_with_migration: true,
             },
@@ -113,6 +119,12 @@ impl StoredFeature {
     pub fn of_key(key: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|feature| (feature.row().has_key)(key))
     }
+}
+
+/// Whether this key of a broker's configuration is state that can name topics.
+pub fn can_name_topics(key: &str) -> bool {
+    key.starts_with(KEY_PREFIX)
+        && StoredFeature::of_key(key).is_some_and(|it| it.row().names_topics)
 }
 
 /// The state of all features in one image. Nothing else reads or writes their keys.

@@ -123,7 +123,7 @@ async fn unknown_values_are_refused_and_doubtful_ones_produce_warnings() {
     let (_node, client) = Node::start_with_client().await;
     create_topic(&client, "a").await;
     for (path, error) in [
-        ("/v1/audit?user=x", "Known: from, to,"),
+        ("/v1/audit?owner=x", "Known: from, to,"),
         ("/v1/audit?action=config,topic.deleted", "Known: topic.create, topic.delete,"),
         ("/v1/audit?action=topics", "Known: acl, broker, config,"),
         ("/v1/audit?api=DeleteTopic", "There is no api"),

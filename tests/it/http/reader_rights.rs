@@ -353,6 +353,80 @@ async fn history_has_only_what_the_user_may_describe() {
     }
 }
 
+/// All that the routes with changes show this user of configurations.
+async fn shown_configs(node: &Node, user: &str) -> String {
+    let mut text = String::new();
+    for path in [
+        "/v1/deltas?kinds=config",
+        "/v1/audit?action=config&before=true",
+        "/v1/diff?from=0&action=config",
+    ] {
+        text += &send(node, user, path, "").await.body;
+    }
+    text
+}
+
+#[tokio::test]
+async fn user_of_a_topic_gets_the_defaults_of_topics_and_no_other_key_of_brokers() {
+    const BROKER: i8 = 4;
+    let node = start_node(&["ann"], "").await;
+    allow_operation(&node, "ann", Describe, Some("a")).await;
+    let mut request = requests::set_config_request(BROKER, "", "log.retention.ms", "60000");
+    let mut threads = requests::set_config_request(BROKER, "1", "num.io.threads", "12");
+    request.resources[0].configs.push(threads.resources[0].configs[0].clone());
+    node.submit_write(request, 1).await;
+    node.submit_write(threads.clone(), 1).await;
+    assert!(!shown_configs(&node, "ann").await.contains("broker:"));
+
+    allow_operation(&node, "ann", DescribeConfigs, Some("a")).await;
+    let text = shown_configs(&node, "ann").await;
+    assert_eq!(text.matches(r#""log.retention.ms":"60000""#).count(), 3, "{text}");
+    assert!(text.contains("all brokers: log.retention.ms = 60000"), "{text}");
+    assert!(!text.contains("num.io") && !text.contains("broker:1"), "{text}");
+
+    // A copy loses its last key of a resource, although the resource stays.
+    let mut cursor = get(&node, "ann", "/v1/deltas").await["cursor"].clone();
+    threads.resources[0].configs[0].name = str_bytes("log.retention.bytes");
+    for (operation, expected) in [(0, "set"), (1, "delete")] {
+        threads.resources[0].configs[0].config_operation = operation;
+        node.submit_write(threads.clone(), 1).await;
+        let page =
+            get(&node, "ann", &format!("/v1/deltas?after={}", cursor.as_str().unwrap())).await;
+        let change = &page["changes"][0];
+        assert_eq!((&change["key"], &change["op"]), (&json!("broker:1"), &json!(expected)));
+        cursor = page["cursor"].clone();
+    }
+}
+
+#[tokio::test]
+async fn stored_state_names_topics_only_to_a_user_who_may_describe_all() {
+    let node = start_node(&["ann"], "").await;
+    create_topic(&node, "hidden").await;
+    let headers = [("Authorization", &*basic_auth("root", "r"))];
+    let rules = "keep.topics=hidden\nkeep.protect=true\n";
+    assert_eq!(
+        send_raw_request(node.address(), "PUT", "/v1/policy", &headers, rules).await.status,
+        200
+    );
+    let count_names = async || {
+        let mut text = shown_configs(&node, "ann").await;
+        for broker in ["default", "1"] {
+            text += &get(&node, "ann", &format!("/v1/brokers/{broker}/configs")).await.to_string();
+        }
+        text.matches("hidden").count()
+    };
+    allow_operation(&node, "ann", DescribeConfigs, None).await;
+    assert_eq!(count_names().await, 0);
+    allow_operation(&node, "ann", Describe, Some("*")).await;
+    assert!(count_names().await >= 4);
+    node.submit_write(
+        requests::create_acl_request((TOPIC, "hidden"), "User:ann", Describe as i8, DENY),
+        3,
+    )
+    .await;
+    assert_eq!(count_names().await, 0);
+}
+
 #[tokio::test]
 async fn stream_and_cursor_outlast_only_the_acls_of_other_users() {
     for (lines, other_topic) in [("", "b"), ("allow.everyone.if.no.acl.found=true", "a")] {
@@ -383,6 +457,16 @@ async fn stream_and_cursor_outlast_only_the_acls_of_other_users() {
         create_topic(&node, "c").await;
         assert!(!stream.read_until("created c").await.contains("created c"), "the stream ends");
         assert!(is_outdated("ann", &cursors[0]).await && is_outdated("ann", &cursors[1]).await);
+        for cursor in &cursors {
+            let mut stream = Connection::watch(&node, "ann", &format!("?after={cursor}")).await;
+            let events = stream.read_until("created c").await;
+            let (_, after_reset) =
+                events.split_once(r#""reason":"rights_changed""#).expect(&events);
+            assert!(
+                after_reset.contains("created a") && !after_reset.contains("event: reset"),
+                "{events}"
+            );
+        }
     }
 }
 

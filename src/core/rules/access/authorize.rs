@@ -317,6 +317,18 @@ impl<'a> RequestAuthorizer<'a> {
         allow_entries.into_iter().any(is_not_denied)
     }
 
+    /// Whether the caller may do this with each topic, whatever its name and the ACLs of other users are.
+    pub fn may_with_all_topics(&self, operation: AclOperation) -> bool {
+        if self.mode != AuthorizerMode::ByAcls {
+            return self.allows_everything();
+        }
+        let entries =
+            || self.own_entries(acls::TOPIC).filter(|it| self.is_subject_of(it, operation));
+        entries().all(|entry| entry.permission_type != DENY)
+            && entries()
+                .any(|entry| entry.pattern_type == LITERAL && entry.resource_name == WILDCARD)
+    }
+
     /// Whether this entry allows or denies the caller this operation on its resources.
     pub fn is_subject_of(&self, entry: &AccessControlEntryRecord, operation: AclOperation) -> bool {
         self.principals().any(|principal| principal == entry.principal)

@@ -73,7 +73,8 @@ pub struct AffectedPartition {
     pub isr_after: Vec<i32>,
     /// `min.insync.replicas`, but at most the number of replicas.
     pub min_isr: usize,
-    /// Whether `min_isr` is only a lower bound, because a broker has not reported its file. It is omitted if false.
+    /// Whether `min_isr` is only a lower bound, because a broker has not reported its file, or the caller lacks
+    /// DescribeConfigs on the topic. It is omitted if false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_min_isr_unknown: bool,
 }
@@ -356,6 +357,11 @@ impl StopCheck<'_> {
             if affected_partitions.listed_partitions.len() < AFFECTED_LISTED_MAX
                 && is_visible(partition)
             {
+                let sees_minimum =
+                    authorizer.may_also(AclOperation::DescribeConfigs, AclResource::Topic(topic));
+                let min_isr = if sees_minimum { shortfall.min_isr } else { 1 };
+                let is_unreported =
+                    min_isrs.get(partition.topic(), &partition.replicas()).unknown_broker.is_some();
                 affected_partitions.listed_partitions.push(AffectedPartition {
                     topic: topic.to_owned(),
                     partition: partition.index(),
@@ -364,12 +370,9 @@ impl StopCheck<'_> {
                     replicas: raw_ids(&partition.replicas()),
                     isr: raw_ids(&partition.isr()),
                     isr_after: raw_ids(&shortfall.isr_after),
-                    min_isr: shortfall.min_isr,
-                    is_min_isr_unknown: shortfall.min_isr < partition.replica_count()
-                        && min_isrs
-                            .get(partition.topic(), &partition.replicas())
-                            .unknown_broker
-                            .is_some(),
+                    min_isr,
+                    is_min_isr_unknown: min_isr < partition.replica_count()
+                        && (is_unreported || !sees_minimum),
                 });
             }
         }

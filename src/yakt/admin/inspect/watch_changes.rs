@@ -174,10 +174,18 @@ async fn read_events(
         for event in events.push_chunk(&chunk)? {
             match event.name.as_str() {
                 "change" => on_event(WatchEvent::Change(serde_json::from_str(&event.data)?))?,
-                "reset" => on_event(WatchEvent::Warning(
-                    "changes made in between are no longer available: continuing with new ones"
-                        .to_owned(),
-                ))?,
+                "reset" => {
+                    let data: Value = serde_json::from_str(&event.data)?;
+                    let text = match data["reason"].as_str() {
+                        Some("rights_changed") => {
+                            "the rights of this user have changed: continuing with the new ones"
+                        }
+                        _ => {
+                            "changes made in between are no longer available: continuing with new ones"
+                        }
+                    };
+                    on_event(WatchEvent::Warning(text.to_owned()))?;
+                }
                 // The node repeats it while it has no leader.
                 "warning" if last_warning.as_ref() != Some(&event.data) => {
                     let data: Value = serde_json::from_str(&event.data)?;

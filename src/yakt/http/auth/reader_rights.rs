@@ -17,6 +17,7 @@ use axum::http::request::Parts;
 
 use super::authorization::HttpCaller;
 use super::rights_changes::rights_tag;
+use super::visible_changes::sample_names;
 use crate::feed::PublishedState;
 use crate::http::HttpContext;
 use crate::http::open_connections::CONNECTIONS_MAX;
@@ -27,6 +28,7 @@ use yakt_core::base::locks::lock;
 use yakt_core::base::refusal;
 use yakt_core::image::ObjectKinds;
 use yakt_core::rules::ReadContext;
+use yakt_core::rules::access::acls::TOPIC;
 use yakt_core::rules::access::authorize::{AclOperation, AclResource, RequestAuthorizer};
 
 /// The permissions of these routes, for the documentation.
@@ -38,6 +40,9 @@ pub(in crate::http) const PERMISSIONS: &str = "that of the list of each object; 
 pub(super) struct Limits {
     pub(super) describes_cluster: bool,
     pub(super) describes_cluster_configs: bool,
+    /// Whether it may describe the configuration of some topic, whose synonyms are the defaults of the brokers.
+    pub(super) describes_topic_defaults: bool,
+    pub(super) describes_all_topics: bool,
     tag: i64,
 }
 
@@ -73,6 +78,10 @@ impl RightsCache {
             (!may(AclOperation::Alter)).then(|| Limits {
                 describes_cluster: may(AclOperation::Describe),
                 describes_cluster_configs: may(AclOperation::DescribeConfigs),
+                describes_topic_defaults: sample_names(authorizer, TOPIC).any(|name| {
+                    authorizer.may_also(AclOperation::DescribeConfigs, AclResource::Topic(&name))
+                }),
+                describes_all_topics: authorizer.may_with_all_topics(AclOperation::Describe),
                 tag: rights_tag(view, authorizer),
             })
         })

@@ -15,14 +15,31 @@ use yakt_core::rules::access::authorize::AclOperation::{
 };
 use yakt_core::rules::access::authorize::{AclResource, RequestAuthorizer};
 use yakt_core::rules::access::delegation_tokens;
+use yakt_core::rules::configs::config_keys::topic_default_keys;
+use yakt_core::rules::stored_state::{OWN_RESOURCE, can_name_topics};
 
 impl ReaderRights {
-    /// A test for the objects of deltas.
+    /// A test for the objects of deltas. A configuration without a visible key is no part of a full state. In other
+    /// responses it is a deletion, because the reader may have had a key of it.
     pub(in crate::http) fn object_filter<'a>(
         &'a self,
+        is_full_state: bool,
     ) -> impl FnMut(&ObjectChange<'a>) -> bool + Send + 'a {
         let mut check = self.limited().map(PermissionCheck::new);
-        move |change| check.as_mut().is_none_or(|check| check.sees_object(&change.what))
+        move |change| {
+            check.as_mut().is_none_or(|check| check.sees_object(&change.what))
+                && match change.what {
+                    ChangedObject::Config(resource, config) if is_full_state => {
+                        config.iter().any(|(key, _)| self.sees_key(resource, key))
+                    }
+                    _ => true,
+                }
+        }
+    }
+
+    /// Whether the reader sees this key of a configuration that it sees.
+    pub(in crate::http) fn sees_key(&self, resource: &ConfigResource, key: &str) -> bool {
+        self.limited().is_none_or(|(_, limits)| limits.sees_key(resource, key))
     }
 
     /// Whether the reader sees this change of the history, at least in part.
@@ -37,6 +54,12 @@ impl ReaderRights {
         {
             change.remove_topic_configs();
         }
+        if !self.sees_everything()
+            && change.action.starts_with("config.")
+            && let Some(resource) = parse_config_key(&change.key)
+        {
+            change.retain_configs(|key| self.sees_key(&resource, key));
+        }
     }
 
     /// Refuses a reader for whom every history is empty, so that it does not take that for a cluster without changes.
@@ -46,6 +69,30 @@ impl ReaderRights {
             false => self.check_describes_cluster(),
         }
     }
+}
+
+impl Limits {
+    fn sees_key(self, resource: &ConfigResource, key: &str) -> bool {
+        match resource.kind {
+            ConfigKind::Broker if self.describes_cluster_configs => {
+                self.describes_all_topics || !can_name_topics(key)
+            }
+            ConfigKind::Broker => topic_default_keys().any(|default| default == key),
+            ConfigKind::Topic | ConfigKind::Group | ConfigKind::ClientMetrics => true,
+        }
+    }
+}
+
+/// A name of each own pattern for which no longer pattern exists, and a name that only the wildcard matches.
+pub(super) fn sample_names<'a>(
+    authorizer: &RequestAuthorizer<'a>,
+    resource_type: i8,
+) -> impl Iterator<Item = String> + use<'a> {
+    let names = authorizer.own_entries(resource_type).map(|entry| match &entry.resource_name {
+        name if entry.pattern_type == LITERAL && name != WILDCARD => name.clone(),
+        prefix => format!("{prefix}\0"),
+    });
+    names.chain(["\0".to_owned()])
 }
 
 struct PermissionCheck<'a> {
@@ -106,7 +153,14 @@ impl<'a> PermissionCheck<'a> {
                 self.limits.describes_cluster && self.sees_topic(topic)
             }
             ("topic" | "partition", _) if !topic.is_empty() => self.sees_topic(topic),
-            ("config", _) => parse_config_key(&change.key).is_some_and(|it| self.sees_config(&it)),
+            ("config", _) => parse_config_key(&change.key).is_some_and(|resource| {
+                let mut keys = change.values.keys();
+                self.sees_config(&resource)
+                    && match change.values.is_empty() {
+                        true => self.limits.describes_cluster_configs,
+                        false => keys.any(|key| self.limits.sees_key(&resource, key)),
+                    }
+            }),
             ("quota", _) => self.limits.describes_cluster_configs,
             // The history does not have the owner of a token that no longer exists.
             ("token", _) => match self.rights.view().image.delegation_token(&change.key) {
@@ -124,7 +178,9 @@ impl<'a> PermissionCheck<'a> {
         self.authorizer.may_also(Describe, AclResource::Topic(name))
     }
 
-    fn sees_config(&self, ConfigResource { kind, name }: &ConfigResource) -> bool {
+    /// Whether it may see any key of this resource.
+    fn sees_config(&self, resource: &ConfigResource) -> bool {
+        let ConfigResource { kind, name } = resource;
         match kind {
             ConfigKind::Topic => {
                 self.authorizer.may_also(DescribeConfigs, AclResource::Topic(name))
@@ -132,7 +188,11 @@ impl<'a> PermissionCheck<'a> {
             ConfigKind::Group => {
                 self.authorizer.may_also(DescribeConfigs, AclResource::Group(name))
             }
-            ConfigKind::Broker | ConfigKind::ClientMetrics => self.limits.describes_cluster_configs,
+            ConfigKind::Broker => {
+                self.limits.describes_cluster_configs
+                    || (self.limits.describes_topic_defaults && *resource != *OWN_RESOURCE)
+            }
+            ConfigKind::ClientMetrics => self.limits.describes_cluster_configs,
         }
     }
 
@@ -148,15 +208,7 @@ impl<'a> PermissionCheck<'a> {
     }
 
     fn sees_anything(&self) -> bool {
-        // A name of each own pattern for which no longer pattern exists, and a name that only the wildcard matches.
-        let sample_names = |resource_type| {
-            let entries = self.authorizer.own_entries(resource_type);
-            let names = entries.map(|entry| match &entry.resource_name {
-                name if entry.pattern_type == LITERAL && name != WILDCARD => name.clone(),
-                prefix => format!("{prefix}\0"),
-            });
-            names.chain(["\0".to_owned()])
-        };
+        let sample_names = |resource_type| sample_names(&self.authorizer, resource_type);
         let sees_config = |kind, name| self.sees_config(&ConfigResource { kind, name });
         self.limits.describes_cluster
             || self.limits.describes_cluster_configs

@@ -6,7 +6,7 @@
 //! the stream after a warning, and so does a listener at its limit of connections.
 //!
 //! A stream ends when the login of its client ends, or its rights change. The id that it then resumes with is older than
-//! these rights, so it gets the same event as for another log.
+//! these rights, so it gets `reset` too, and then continues at that id under the present rights.
 
 mod log_part;
 mod shared_reader;
@@ -115,9 +115,7 @@ pub(crate) async fn get_watch_stream(
     let rights = client.rights(&state)?;
     let has_other_rights =
         cursor.is_some_and(|cursor| !may_resume_at(cursor, &rights, &state.image));
-    let position = position
-        .ok()
-        .map(|position| if has_other_rights { UNKNOWN_POSITION } else { position.unwrap_or(end) });
+    let position = position.ok().map(|position| position.unwrap_or(end));
     let cursors = CursorWriter::new(&state).with_rights_tag(rights.tag());
     let ids = EventIds(cursors);
     // The client keeps its own cursor until it gets a change or `reset`.
@@ -144,6 +142,7 @@ pub(crate) async fn get_watch_stream(
     let watcher = position.filter(|_| refusal.is_none()).map(|position| Watcher {
         _counted: context.metrics.http.streams.count_until_dropped(),
         has_warned_of_names: false,
+        has_other_rights,
         updates,
         reader,
         rights: Some(StreamRights::new(client, &rights, &state.image)),
@@ -257,6 +256,8 @@ struct Watcher {
     next_heartbeat: Instant,
     /// Whether the client knows that changes lack a name.
     has_warned_of_names: bool,
+    /// Whether the client is still to be told that its earlier events were made for other rights.
+    has_other_rights: bool,
     _counted: GaugeGuard,
 }
 
@@ -277,11 +278,19 @@ impl Watcher {
             let cursors = update.cursors.clone().with_rights_tag(rights_tag);
             let ids = EventIds(cursors);
             let oldest = update.log.as_ref().map_or(0, |log| log.first_offset());
-            if self.next_offset < oldest {
-                // The client's position is too old, from another log, or from other rights.
-                (self.next_offset, self.min_update_offset) = (update.end_offset, update.end_offset);
+            let has_other_rights = mem::take(&mut self.has_other_rights);
+            let reason = match self.next_offset {
+                UNKNOWN_POSITION => Some(ResetReason::OtherLog),
+                offset if offset < oldest => Some(ResetReason::HistoryDeleted),
+                _ => has_other_rights.then_some(ResetReason::RightsChanged),
+            };
+            if let Some(reason) = reason {
+                if reason != ResetReason::RightsChanged {
+                    (self.next_offset, self.min_update_offset) =
+                        (update.end_offset, update.end_offset);
+                }
                 let id = ids.at_offset(self.next_offset);
-                break encode_event("reset", Some(&id), &Reset { oldest });
+                break encode_event("reset", Some(&id), &Reset { oldest, reason });
             }
             let current_offset = self.next_offset;
             if sees_quorum && update.quorum != self.last_quorum_update {
@@ -363,10 +372,22 @@ impl Watcher {
     }
 }
 
-/// The client's state cannot be updated, because the changes after it are missing.
+/// The events cannot update the client's state, so it must read that again.
 #[derive(Serialize)]
 struct Reset {
     oldest: Offset,
+    reason: ResetReason,
+}
+
+#[derive(Clone, Copy, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum ResetReason {
+    /// The log no longer has the changes after the client's id. The stream continues at the present.
+    HistoryDeleted,
+    /// The id is not one of this log. The stream continues at the present.
+    OtherLog,
+    /// The client may lack objects that it now sees, or have some that it does not. No event is left out.
+    RightsChanged,
 }
 
 #[cfg(test)]
@@ -411,6 +432,7 @@ mod tests {
             reader,
             updates,
             rights: None,
+            has_other_rights: false,
             filter,
             should_fold_entries: false,
             previous_values: None,

@@ -223,7 +223,7 @@ fn sorted_records(
         .deleted_objects(image, large_object_kinds())
         .filter(|change| !is_recreated(image, change));
     let changes = image.changed_since(start_position.after_offset, small_kinds).chain(deletions);
-    let changes = changes.filter(rights.object_filter());
+    let changes = changes.filter(rights.object_filter(start_position.is_full_state));
     let records = changes.flat_map(|change| record_json::change_records(image, &change));
     // The key of a block is its first id, so the next block of a broker does not overwrite it.
     let has_blocks = small_kinds.has(ObjectKinds::PRODUCER_IDS)
@@ -261,7 +261,7 @@ async fn write_records_by_key(
         body.send(mem::take(entries)).await;
     }
     let changes = image.changed_since(since.after_offset, large_object_kinds());
-    let mut is_visible = rights.object_filter();
+    let mut is_visible = rights.object_filter(since.is_full_state);
     let changes = changes.map(move |change| is_visible(&change).then_some(Either::Right(change)));
     let entries =
         sorted_entries.into_iter().map(|entries| Some(Either::Left(entries))).chain(changes);

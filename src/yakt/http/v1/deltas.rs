@@ -48,7 +48,7 @@ use yakt_core::base::text::input_grammar::{parse_duration_ms, parse_time};
 use yakt_core::image::{ChangedObject, Image, ObjectChange, ObjectKinds};
 
 use cursor::{ClientCursor, CursorWriter, DeltaPosition, set_cursor_header};
-use delta_json::{DeltaJson, change_to_json};
+use delta_json::{DeltaJson, visible_delta};
 use poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
 
 /// A given time counts as this much earlier.
@@ -495,7 +495,7 @@ impl DeltaPage {
         let (mut end_stamp, mut change_count, mut read_start) = (end_stamp(image), 0, 0);
         let (mut last_offset, mut newest_stamp) = (Offset::MAX, None);
         for ObjectChange { stamp, .. } in
-            changes_from(image, start, kinds).filter(rights.object_filter())
+            changes_from(image, start, kinds).filter(rights.object_filter(start.is_full_state))
         {
             if let Some(Stamp { time, .. }) = newest_stamp.filter(|_| stamp.offset > last_offset) {
                 end_stamp = Stamp { offset: last_offset + 1, time };
@@ -531,7 +531,7 @@ impl DeltaPage {
     /// slow reader would hold a list of them for long.
     fn changes<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = Option<ObjectChange<'a>>> {
         let (mut is_visible, mut remaining_count) =
-            (self.rights.object_filter(), self.change_count);
+            (self.rights.object_filter(self.start.is_full_state), self.change_count);
         let mut changes = changes_from(image, self.start, self.kinds);
         iter::from_fn(move || {
             let change = (remaining_count > 0)
@@ -613,7 +613,7 @@ fn stream_page(
         let suffix = prefix.split_off(prefix.len() - "]}".len());
         let write_change = |change: ObjectChange<'_>, chunk: &mut Vec<u8>| {
             cache.write(&image, &change, chunk, |chunk| {
-                write_json(&change_to_json(&image, &change), chunk)
+                write_json(&visible_delta(&image, &change, &page.rights), chunk)
             });
         };
         body.write(&prefix, page.changes(&image), write_change, &suffix).await;

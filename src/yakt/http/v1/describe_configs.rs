@@ -30,6 +30,7 @@ use yakt_core::base::ids::{ApiKey, BrokerId, ConfigKind};
 use yakt_core::rules::access::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use yakt_core::rules::configs::config_keys;
 use yakt_core::rules::configs::{ConfigLayers, ConfigSource};
+use yakt_core::rules::stored_state::can_name_topics;
 use yakt_core::rules::{Caller, ReadContext};
 
 /// The version of DescribeConfigs that is asked.
@@ -150,6 +151,11 @@ pub(crate) async fn get_broker_configs(
         return Err(HttpError::not_found(format!("There is no broker {name}.")));
     }
     let mut configs = describe_resource_configs(&view, &requested_state, ConfigKind::Broker, name)?;
+    if !RequestAuthorizer::of(&view, ApiKey::DescribeConfigs)
+        .may_with_all_topics(AclOperation::Describe)
+    {
+        configs.retain(|config| !can_name_topics(&config.name));
+    }
     let files = files
         .broker_files(
             requested_state.image(),

@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 use super::kafka_json_codec;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
+use crate::http::auth::reader_rights::ChangeReader;
 use crate::http::extractors::{JsonObject, require_field};
 use crate::http::query_parameters::{Parameter, ParameterKind, query_parameters};
 use crate::http::response::{HttpError, JsonReply};
@@ -85,6 +86,7 @@ pub(crate) struct PlanJson {
 pub(crate) async fn plan_request(
     State(context): State<Arc<HttpContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
+    reader: ChangeReader,
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<PlanJson>, HttpError> {
     client.check_may_write()?;
@@ -115,6 +117,9 @@ pub(crate) async fn plan_request(
         &ResourceNames::new(state.image.clone()),
         None,
     );
+    // The right to alter a configuration does not always include that to read it.
+    let rights = reader.rights(&state)?;
+    changes.retain(|change| !change.action.starts_with("config.") || rights.sees_change(change));
     let omitted_count = changes.len().saturating_sub(CHANGES_MAX);
     changes.truncate(CHANGES_MAX);
     let plan = PlanJson {

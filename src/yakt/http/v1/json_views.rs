@@ -331,7 +331,7 @@ pub(crate) struct ConfigJson {
     /// Its name; empty: the default of all brokers.
     resource_name: String,
     /// The keys that are set; sensitive values are null.
-    config: BTreeMap<String, Option<String>>,
+    pub(super) config: BTreeMap<String, Option<String>>,
 }
 
 impl ConfigJson {

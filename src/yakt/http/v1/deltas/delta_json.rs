@@ -4,6 +4,7 @@ use serde::Serialize;
 use serde_json::json;
 use utoipa::ToSchema;
 
+use crate::http::auth::reader_rights::ReaderRights;
 use crate::http::openapi::schemas::{self, Components, UnionVariant};
 use crate::http::v1::json_views::{
     AclJson, BrokerJson, ConfigJson, ControllerJson, CredentialJson, FeatureJson, PartitionJson,
@@ -130,6 +131,24 @@ pub(in crate::http) fn split_deltas_by_kind_and_op(components: &mut Components) 
     });
     schemas::split_into_variants::<DeltaJson>(components, variants.flatten());
     components.remove(&*ValueJson::name());
+}
+
+/// [`change_to_json`] without the keys that this reader does not see.
+pub(super) fn visible_delta(
+    image: &Image,
+    change: &ObjectChange<'_>,
+    rights: &ReaderRights,
+) -> DeltaJson {
+    let mut delta = change_to_json(image, change);
+    if let (ChangedObject::Config(resource, _), Some(ValueJson::Config(json))) =
+        (&change.what, &mut delta.value)
+    {
+        json.config.retain(|key, _| rights.sees_key(resource, key));
+        if json.config.is_empty() {
+            return deletion_delta(change.stamp, &DeletedObject::Config((*resource).clone()));
+        }
+    }
+    delta
 }
 
 /// Converts a change to JSON.

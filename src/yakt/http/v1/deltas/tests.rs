@@ -7,6 +7,7 @@ use std::thread;
 use axum::response::IntoResponse;
 use futures::{FutureExt, StreamExt};
 
+use super::delta_json::change_to_json;
 use super::*;
 use crate::http::held_responses::HeldPiece;
 use crate::http::legacy::changed_records::changed_records_by_key;
