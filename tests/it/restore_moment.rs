@@ -301,16 +301,18 @@ fn only_the_code_of_a_plan_takes_its_steps() {
         let (output, error) = failed_output(restore(options));
         assert!(output.contains(" --confirm ") && error.contains("--yes restores only"), "{error}");
     }
-    // The code is void while a step differs, or another one is added.
-    let assert_void = || {
-        let (_, error) = failed_output(run_yakt(root.path(), &printed_command(&plan)));
+    // The code is void once the object of a step has changed, and while another step is added.
+    let assert_void = |plan: &str| {
+        let (_, error) = failed_output(run_yakt(root.path(), &printed_command(plan)));
         assert!(error.contains("the code is not that of the current plan"), "{error}");
     };
     set_config(author, TOPIC, "grown", "retention.ms", Some("90000000"));
-    assert_void();
+    assert_void(&plan);
     set_config(author, TOPIC, "grown", "retention.ms", Some("86400000"));
+    assert_void(&plan);
+    let plan = successful_stdout(restore(&["--at", &moment]));
     set_password(author, "bystander", None);
-    assert_void();
+    assert_void(&plan);
     set_password(author, "bystander", Some("leaked"));
     assert_eq!(read_objects(&node, root.path()), before);
 

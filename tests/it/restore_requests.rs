@@ -302,3 +302,28 @@ fn code_is_void_when_the_same_step_would_lose_other_records() {
     assert!(is_valid(&plan));
     node.stop();
 }
+
+#[test]
+fn code_does_not_undo_a_change_that_was_made_again() {
+    let root = temp_directory();
+    let node = node_with_broker(root.path(), "");
+    let author = Author(&node, "tool");
+    create_topic(&node, "orders");
+    let changes: [&dyn Fn(); 3] = [
+        &|| set_config(author, TOPIC, "orders", "retention.ms", Some("-1")),
+        &|| set_quota(author, Some("app"), "producer_byte_rate", Some(1000.0)),
+        &|| set_config(author, BROKER, "", "log.retention.ms", Some("-1")),
+    ];
+    for change in changes {
+        let moment = end_offset(&node);
+        change();
+        let args = ["restore", node.kafka_address(), "--at", &moment];
+        let plan = successful_stdout(run_yakt(root.path(), &args));
+        successful_stdout(run_yakt(root.path(), &printed_command(&plan)));
+        change();
+        let end = end_offset(&node);
+        let output = run_yakt(root.path(), &printed_command(&plan));
+        assert_eq!((output.status.code(), end_offset(&node)), (Some(1), end), "{output:?}");
+    }
+    node.stop();
+}

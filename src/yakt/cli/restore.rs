@@ -69,15 +69,22 @@ pub(super) fn run_restore(args: &RestoreArgs) -> Result<()> {
     }
     let shown_left: Vec<_> = plan.entries.iter().map(|entry| !entry.is_step()).collect();
     let result = block_on(plan.execute(&run.controllers, &mut brokers, comparison))?;
+    // The controller may have refused every step.
+    let has_written = result.is_ok() && plan.has_steps();
     if args.json {
-        print_line(&plan_json(&plan, &run, next_command, result.is_ok()).to_string())?;
+        let next_command = next_command.filter(|_| plan.has_steps());
+        print_line(&plan_json(&plan, &run, next_command, has_written).to_string())?;
     } else {
         format_result(&plan, &shown_left).iter().try_for_each(|line| print_line(line))?;
     }
     result.context("not everything was restored; run the command again to continue")?;
     let completion = check_complete(&plan);
     if !args.json {
-        print_line(if completion.is_ok() { "Done." } else { "The other steps are written." })?;
+        print_line(match completion {
+            Ok(()) => "Done.",
+            Err(_) if has_written => "The other steps are written.",
+            Err(_) => "Nothing has changed.",
+        })?;
     }
     completion
 }

@@ -3,12 +3,13 @@
 //! It names the offset of the state for which the plan was made, and has a digest of the steps and their harms. The
 //! command makes that plan again from the log, and accepts the code if each step that is left is one of its steps. So
 //! the code is void if a step has changed or was added, or now harms a topic in another way. It stays valid when the
-//! restore is broken off.
+//! restore is broken off. It takes no step twice, because the second time would undo a change that no plan has shown.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 use std::str::FromStr;
 
+use super::reverts::ChangedSince;
 use super::{
     Difference, PlanEntry, RestoreOutcome, RestorePlan, RestoreSelection, Setting, SettingValue,
 };
@@ -87,17 +88,21 @@ impl RestorePlan {
         let shown_steps = shown.entries.iter().filter(|entry| entry.is_step());
         let shown_steps: BTreeMap<&Setting, _> =
             shown_steps.map(|it| (&it.difference.setting, it)).collect();
+        let changed = ChangedSince::find(comparison, image_at_plan);
         let was_shown = |PlanEntry { difference, harms, .. }: &PlanEntry| {
-            shown_steps.get(&difference.setting).is_some_and(|shown| {
-                (&shown.difference.earlier, &shown.difference.now)
-                    == (&difference.earlier, &difference.now)
-                    && harms.keys().all(|harm| shown.harms.contains_key(harm))
-            })
+            !changed.settings.contains(&difference.setting)
+                && shown_steps.get(&difference.setting).is_some_and(|shown| {
+                    (&shown.difference.earlier, &shown.difference.now)
+                        == (&difference.earlier, &difference.now)
+                        && harms.keys().all(|harm| shown.harms.contains_key(harm))
+                })
         };
         shown.code(&comparison.cluster_id, selection, code.offset) == *code
             && self.topic_harms.is_subset(&shown.topic_harms)
             && self.entries.iter().filter(|entry| entry.is_step()).all(was_shown)
-            && self.topics.iter().all(|topic| shown.chosen_topics.contains_key(&topic.topic_id))
+            && self.topics.iter().map(|topic| &topic.topic_id).all(|id| {
+                shown.chosen_topics.contains_key(id) && !changed.deleted_topics.contains(id)
+            })
     }
 }
 

@@ -128,9 +128,7 @@ impl Reverts {
                 reverts.settings.entry(name).or_insert(Revert { change, conflict: None, topic_id });
             } else if let Some(revert) = reverts.settings.get_mut(&name) {
                 revert.conflict.get_or_insert_with(|| {
-                    format!(
-                        "the request at offset {offset} has changed it since, and is not chosen"
-                    )
+                    format!("a request that is not chosen has changed it since, at offset {offset}")
                 });
             }
         }
@@ -146,9 +144,29 @@ impl Reverts {
         self.deleted_topics.remove(&id);
         for revert in self.settings.values_mut().filter(|revert| revert.topic_id == Some(id)) {
             revert.conflict.get_or_insert_with(|| {
-                format!("the request at offset {offset} has deleted the topic, and is not chosen")
+                format!("a request that is not chosen has deleted the topic, at offset {offset}")
             });
         }
+    }
+}
+
+/// What any request has changed after a state, also if it is as in that state again.
+#[derive(Default)]
+pub(super) struct ChangedSince {
+    pub settings: BTreeSet<Setting>,
+    pub deleted_topics: BTreeSet<TopicId>,
+}
+
+impl ChangedSince {
+    pub(super) fn find(comparison: &Comparison, image: &Image) -> Self {
+        let mut state = SettingsAtOffset::of(image);
+        let mut changed = Self::default();
+        let records = comparison.later_records.iter();
+        for (offset, record) in records.skip_while(|(offset, _)| *offset < image.end_offset()) {
+            changed.deleted_topics.extend(state.apply_to_topics(record).map(|(id, _)| id));
+            changed.settings.extend(state.apply_to_settings(*offset, record).map(|it| it.setting));
+        }
+        changed
     }
 }
 
