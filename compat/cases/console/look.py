@@ -423,6 +423,8 @@ def a_stopped_node_says_that_the_page_is_old(look: Look) -> None:
         expect(look.main()).not_to_contain_text("Failed to fetch")
     look.cluster.restart(CONTROLLERS[0])
     expect(look.main()).not_to_contain_text("this page is out of date")
+    # The quorum may still elect a leader, and the refusals until then would count against the next check.
+    look.page.goto("about:blank")
     look.ignore("Failed to load")
     look.ignore("ERR_")
 
