@@ -321,9 +321,10 @@ fn code_does_not_undo_a_change_that_was_made_again() {
         let plan = successful_stdout(run_yakt(root.path(), &args));
         successful_stdout(run_yakt(root.path(), &printed_command(&plan)));
         change();
-        let end = end_offset(&node);
-        let output = run_yakt(root.path(), &printed_command(&plan));
-        assert_eq!((output.status.code(), end_offset(&node)), (Some(1), end), "{output:?}");
+        let objects = read_objects(&node, root.path());
+        let (_, error) = failed_output(run_yakt(root.path(), &printed_command(&plan)));
+        assert!(error.contains("the code is not that of the current plan"), "{error}");
+        assert_eq!(read_objects(&node, root.path()), objects);
     }
     node.stop();
 }
