@@ -324,7 +324,10 @@ COMMANDS = {
     "yakt diff": {"{kafka} --since 1": 1},
     "yakt tail": {"{http} --since 1 --until now": 0},
     "yakt backup": {"{kafka} --output {output}": 0},
-    "yakt restore": {"{kafka} --from {backup}": 0, "{kafka} --from {backup} --topics --acls --configs --users": 0},
+    "yakt restore": {
+        "{kafka} --from {backup} --empty": 0,
+        "{kafka} --from {backup} --empty --topics --acls --configs --users": 0,
+    },
     "yakt policy": {"{kafka} --all": 0},
     "yakt elect": {"{kafka} --all": 0},
     "yakt can-stop": {"1 {kafka}": 0},

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::reverts::{Revert, Reverts};
-use super::setting::{SettingValues, settings_of};
+use super::setting::{SettingValues, for_each_setting, settings_of};
 use super::{
     ChosenRequests, Difference, PlanEntry, RestoreOutcome, RestorePlan, RestoreSelection, Setting,
     with_config_records,
@@ -202,11 +202,16 @@ impl DifferenceFinder<'_> {
 
     fn state_differences(&self) -> Vec<Difference> {
         let earlier = &self.comparison.earlier;
-        let earlier_values = settings_of(earlier);
-        let added = self.later_values.keys().filter(|it| !earlier_values.contains_key(it));
-        let changed =
-            earlier_values.iter().filter(|(it, value)| self.later_values.get(it) != Some(value));
-        let settings: BTreeSet<_> = added.chain(changed.map(|(setting, _)| setting)).collect();
+        // Only the earlier values that differ are kept, because a second copy of all settings takes too much memory.
+        let mut earlier_values = SettingValues::new();
+        let mut settings: BTreeSet<&Setting> = self.later_values.keys().collect();
+        for_each_setting(earlier, |setting, value| {
+            settings.remove(&setting);
+            if self.later_values.get(&setting) != Some(&value) {
+                earlier_values.insert(setting, value);
+            }
+        });
+        settings.extend(earlier_values.keys());
         // A deleted topic returns with its configuration, and that of a new topic is listed with the topic.
         let is_of_same_topic = |setting: &&Setting| {
             let topic_id = |image: &Image| image.topic_by_name(setting.topic()?).map(TopicView::id);

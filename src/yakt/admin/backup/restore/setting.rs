@@ -60,32 +60,40 @@ pub(crate) struct Difference {
 
 pub(super) type SettingValues = BTreeMap<Setting, SettingValue>;
 
-/// All settings of a state. They lack what the controller's moves have set, and the state of other operations.
 pub(super) fn settings_of(image: &Image) -> SettingValues {
     let mut values = SettingValues::new();
+    for_each_setting(image, |setting, value| {
+        values.insert(setting, value);
+    });
+    values
+}
+
+/// Visits all settings of a state. They lack what the controller's moves have set, and the state of other operations.
+pub(super) fn for_each_setting(image: &Image, mut visit: impl FnMut(Setting, SettingValue)) {
     let configs = ConfigsWithoutMoves::of(image);
     for (resource, _) in image.configs() {
         let keys = configs.get(resource).into_iter();
         for (key, value) in keys.filter(|(key, _)| StoredFeature::of(resource, key).is_none()) {
-            values.insert(Setting::Config(resource.clone(), key), SettingValue::Text(value));
+            visit(Setting::Config(resource.clone(), key), SettingValue::Text(value));
         }
     }
     for (key, value) in StoredState::of(image).entries("") {
-        values.extend(Setting::of_stored_key(key).zip(Some(SettingValue::Text(value.to_owned()))));
+        if let Some(setting) = Setting::of_stored_key(key) {
+            visit(setting, SettingValue::Text(value.to_owned()));
+        }
     }
     for (entity, quotas) in image.quotas() {
         for (key, rate) in &quotas.value {
-            values.insert(Setting::Quota(entity.clone(), key.clone()), SettingValue::Rate(*rate));
+            visit(Setting::Quota(entity.clone(), key.clone()), SettingValue::Rate(*rate));
         }
     }
     for entry in image.acls() {
-        values.insert(Setting::Acl(AclBinding::of(entry)), SettingValue::Acl(entry.id));
+        visit(Setting::Acl(AclBinding::of(entry)), SettingValue::Acl(entry.id));
     }
     for credential in image.scram_credentials() {
         let setting = Setting::Password(credential.name.clone(), credential.mechanism);
-        values.insert(setting, SettingValue::Password(credential.value.clone()));
+        visit(setting, SettingValue::Password(credential.value.clone()));
     }
-    values
 }
 
 impl Setting {
