@@ -21,6 +21,7 @@ from confluent_kafka.admin import (
 from harness import clients
 from harness.node import run_yakt
 from harness.progress import note, say, until
+from harness.remedies import find_remedy
 from harness.secured_cluster import AUTHORIZER, SCRAM, SecuredCluster
 from harness.stock import JAVA, older_version
 
@@ -194,7 +195,8 @@ def undo_at_rejecting_brokers(cluster: Deployment) -> None:
             )
         )
     )
-    assert "correct_stored_config" in cluster.yakt("status", "--json").stdout
+    status = cluster.yakt("status", "--json").stdout
+    assert find_remedy(status, "correct_stored_config"), status
     cluster.undo("--since", since, "--principal", "User:bob", "--topic", "orders")
     cluster.say_records("check-2")
     cluster.alter("admin", "BROKER", "", "background.threads", None)
