@@ -39,7 +39,7 @@ pub fn quota_key(QuotaEntity(parts): &QuotaEntity) -> String {
     parts.iter().map(part).collect::<Vec<_>>().join(",")
 }
 
-/// The user whom an entity with quotas names.
+/// Returns the user name of a quota entity.
 pub fn quota_user(QuotaEntity(parts): &QuotaEntity) -> Option<&str> {
     parts.iter().find(|(kind, _)| kind == QuotaEntity::USER)?.1.as_deref()
 }

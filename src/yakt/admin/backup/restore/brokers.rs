@@ -39,7 +39,7 @@ struct ReachableBroker {
 }
 
 impl BrokerConfigClients {
-    /// With `command_config`, the command acts as that user or as nobody, and never as the controller of `node`.
+    /// The command uses the login of `command_config` or no login. Only without that file does it use those of `node`.
     pub(crate) fn new(node: &Settings, command_config: Option<&Path>) -> Self {
         let with_file = |file: Option<&Path>, listener: Option<&String>| Settings {
             yakt_moves_client_config: file.map(Path::to_owned),

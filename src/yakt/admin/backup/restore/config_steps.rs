@@ -31,8 +31,8 @@ const BYTES_PER_ENTRY: usize = 1_024;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// The errors with which a resource is refused, whoever asks. A user who may not alter configurations can still see a
-/// plan, so other errors are left for the change.
+/// These validation errors do not depend on the user. The plan ignores other errors, so that a user without
+/// AlterConfigs can see it. The write then reports them.
 const REFUSALS: [ResponseError; 4] = [
     ResponseError::PolicyViolation,
     ResponseError::InvalidConfig,
