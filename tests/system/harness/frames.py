@@ -38,7 +38,7 @@ FEATURES = [
 ]
 
 
-def varint(number):
+def varint(number: int) -> bytes:
     out = bytearray()
     while number > 0x7F:
         out.append(number & 0x7F | 0x80)
@@ -104,9 +104,10 @@ class Reader:
 class Connection:
     """One connection to a controller; every request is answered before the next is sent."""
 
-    def __init__(self, address, timeout=60):
+    def __init__(self, address: str, timeout: float = 60, source_host: str | None = None) -> None:
         host, port = address.rsplit(":", 1)
-        self.socket = socket.create_connection((host.strip("[]"), int(port)), timeout=timeout)
+        source = (source_host, 0) if source_host else None
+        self.socket = socket.create_connection((host.strip("[]"), int(port)), timeout, source)
         self.correlation = 0
 
     def call(self, key, version, body):

@@ -1,0 +1,1 @@
+"""Compares what each user gets over HTTP with what a stock broker shows that user."""
