@@ -1,23 +1,27 @@
 """Makes random changes at the controller as a super user, and remembers them."""
 
-import uuid
 from collections.abc import Callable
 from contextlib import closing
 from dataclasses import dataclass, replace
 from itertools import cycle
 from random import Random
 
-from harness import frames, ports
 from user_views import names
 from user_views.acls import CLUSTER_NAME, Acl, AclLog, draw_acl
-from user_views.cluster import LISTENER, AuthorizingCluster
+from user_views.cluster import AuthorizingCluster
 from user_views.kafka_client import Json
 from user_views.names import CONFIG_KEYS, CONFIG_TYPES, SIMULATED_BROKER, STOCK_BROKER, SUPER_USER, Caller
+from user_views.simulated_broker import SimulatedBroker, State
 
-SASL_PLAINTEXT, SCRAM_SHA_256 = 2, 1
+SCRAM_SHA_256 = 1
 SET, DELETE = 0, 1
 TIMEOUT_MS = 60_000
 ACLS_MAX, TOKENS_MAX, PARTITIONS_MAX = 14, 2, 3
+NEXT_BROKER_STATES: dict[State, list[State]] = {
+    "unregistered": ["unfenced"],
+    "unfenced": ["fenced", "unregistered"],
+    "fenced": ["unfenced", "unfenced", "unregistered"],
+}
 # With allow.everyone.if.no.acl.found, all users have Alter on a cluster that has no ACL.
 CLUSTER_ACL = Acl("Cluster", CLUSTER_NAME, False, SUPER_USER.principal, "*", "All", False)
 
@@ -32,8 +36,10 @@ class Token:
 
 
 class ChangeMaker:
-    def __init__(self, cluster: AuthorizingCluster, random: Random, record: Callable[[str], None]) -> None:
-        self.cluster, self.random, self.record = cluster, random, record
+    def __init__(
+        self, cluster: AuthorizingCluster, broker: SimulatedBroker, random: Random, record: Callable[[str], None]
+    ) -> None:
+        self.cluster, self.broker, self.random, self.record = cluster, broker, random, record
         self.kafka, self.http = cluster.controller_client(SUPER_USER), cluster.http_client(SUPER_USER)
         self.acls = AclLog(cluster.allows_everyone)
         self.tokens: dict[str, Token] = {}
@@ -42,7 +48,6 @@ class ChangeMaker:
         self.protected_topics: set[str] = set()
         self.scram_users: set[str] = set()
         self.values = cycle(names.CONFIG_VALUES)
-        self.broker_state, self.broker_epoch, self.broker_port = "unregistered", -1, ports.take()
 
     def make_first_objects(self) -> None:
         self.create_acl(CLUSTER_ACL)
@@ -151,7 +156,7 @@ class ChangeMaker:
 
     def create_topic(self, topic: str) -> None:
         # The stock broker leads all partitions. The ISRs with the simulated broker shrink when that is fenced.
-        has_follower = self.random.random() < 0.6 and self.broker_state == "unfenced"
+        has_follower = self.random.random() < 0.6 and self.broker.state == "unfenced"
         replicas = [STOCK_BROKER, *[SIMULATED_BROKER] * has_follower]
         configs = {
             key: self.next_value() for key in self.random.sample(CONFIG_KEYS["topic"], self.random.randint(0, 2))
@@ -171,7 +176,7 @@ class ChangeMaker:
 
     def add_partition(self, topic: str) -> None:
         partitions = self.topics[topic]
-        if SIMULATED_BROKER in partitions[0] and self.broker_state == "unregistered":
+        if SIMULATED_BROKER in partitions[0] and self.broker.state == "unregistered":
             return
         addition = {"name": topic, "count": len(partitions) + 1, "assignments": [{"broker_ids": partitions[0]}]}
         self.kafka.require("CreatePartitions", topics=[addition], timeout_ms=TIMEOUT_MS)
@@ -268,44 +273,9 @@ class ChangeMaker:
         self.note(f"delete the token {id}")
 
     def change_broker(self) -> None:
-        """Takes the simulated broker to another state."""
-        next_states = {"unregistered": ["unfenced"], "unfenced": ["fenced", "unregistered"]}
-        state = self.random.choice(next_states.get(self.broker_state, ["unfenced", "unfenced", "unregistered"]))
-        if self.broker_state == "unregistered":
-            self.register_broker()
-        if state == "unregistered":
-            self.kafka.require("UnregisterBroker", broker_id=SIMULATED_BROKER)
-        else:
-            broker = {"broker_id": SIMULATED_BROKER, "broker_epoch": self.broker_epoch}
-            self.kafka.require(
-                "BrokerHeartbeat", **broker, current_metadata_offset=frames.CAUGHT_UP, want_fence=state == "fenced"
-            )
-            self.kafka.require("AllocateProducerIds", **broker)
-        self.broker_state = state
+        state = self.random.choice(NEXT_BROKER_STATES[self.broker.state])
+        self.broker.change_state(state, self.random.choice([None, "b", "c"]))
         self.note(f"make broker {SIMULATED_BROKER} {state}")
-
-    def register_broker(self) -> None:
-        listener = {
-            "name": LISTENER,
-            "host": "127.0.0.1",
-            "port": self.broker_port,
-            "security_protocol": SASL_PLAINTEXT,
-        }
-        features = [
-            {"name": name, "min_supported_version": low, "max_supported_version": high}
-            for name, low, high in frames.FEATURES
-        ]
-        self.broker_epoch = self.kafka.require(
-            "BrokerRegistration",
-            broker_id=SIMULATED_BROKER,
-            cluster_id=self.cluster.id,
-            incarnation_id=uuid.uuid4(),
-            listeners=[listener],
-            features=features,
-            rack=self.random.choice([None, "b", "c"]),
-            log_dirs=[uuid.uuid4()],
-            previous_broker_epoch=-1,
-        )["broker_epoch"]
 
     def note(self, change: str) -> None:
         self.record(f"before offset {self.cluster.end_offset()}: {change}")

@@ -26,8 +26,7 @@ def check_stored_state(it: Comparison) -> None:
 
 
 def check_can_stop(it: Comparison) -> None:
-    # A strict check would wait some seconds for heartbeats.
-    route, path = "/v1/brokers/{id}/can-stop", f"/v1/brokers/{names.STOCK_BROKER}/can-stop?strict=false"
+    route, path = "/v1/brokers/{id}/can-stop", f"/v1/brokers/{names.STOCK_BROKER}/can-stop"
     response = it.send(path)
     it.judge.check_status(route, it.rights, response, {200 if it.rights.stock.describes_cluster else 403})
     if response.status == 200:

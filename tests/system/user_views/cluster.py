@@ -10,7 +10,9 @@ from user_views.names import STOCK_BROKER, SUPER_USER, USERS, Caller
 
 CONTROLLER = 3001
 LISTENER = "CLIENTS"
-HOUR_MS = 3_600_000
+# A check of a stop waits for the next heartbeat of each broker.
+HEARTBEAT_MS = 200
+SESSION_MS = 3_600_000
 
 
 class AuthorizingCluster(StockCluster):
@@ -32,10 +34,11 @@ class AuthorizingCluster(StockCluster):
             "authorizer.class.name": AUTHORIZER,
             "super.users": SUPER_USER.principal,
             "allow.everyone.if.no.acl.found": str(self.allows_everyone).lower(),
+            "broker.heartbeat.interval.ms": HEARTBEAT_MS,
             "delegation.token.secret.key": "user-views",
             # Only the run changes the metadata: no session ends, and no follower leaves an ISR by itself.
-            "broker.session.timeout.ms": HOUR_MS,
-            "replica.lag.time.max.ms": HOUR_MS,
+            "broker.session.timeout.ms": SESSION_MS,
+            "replica.lag.time.max.ms": SESSION_MS,
         }
 
     def start(self) -> None:

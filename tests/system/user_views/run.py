@@ -16,6 +16,7 @@ from user_views.names import CALLERS, SUPER_USER
 from user_views.options import parse_options
 from user_views.response_facts import delta_facts
 from user_views.rights import Rights
+from user_views.simulated_broker import SimulatedBroker
 from user_views.stock_view import StockView, read_stock_view
 
 CHECKS = (*check_deltas.CHECKS, *check_lists.CHECKS, *check_history.CHECKS, *check_reports.CHECKS)
@@ -24,9 +25,11 @@ EXTRA_ROUNDS_MAX = 200
 
 
 class Run:
-    def __init__(self, cluster: AuthorizingCluster, seed: int, record: Callable[[str], None]) -> None:
+    def __init__(
+        self, cluster: AuthorizingCluster, broker: SimulatedBroker, seed: int, record: Callable[[str], None]
+    ) -> None:
         self.cluster, self.seed, self.record = cluster, f"{seed} {cluster.name}", record
-        self.changes = ChangeMaker(cluster, Random(self.seed), record)
+        self.changes = ChangeMaker(cluster, broker, Random(self.seed), record)
         self.judge = Judge()
         self.brokers = {caller: cluster.broker_client(caller) for caller in (SUPER_USER, *CALLERS)}
         self.readers = {caller: Reader(cluster.http_client(caller)) for caller in CALLERS}
@@ -74,8 +77,8 @@ def run_cluster(allows_everyone: bool, seed: int, rounds: int) -> bool:
         try:
             cluster.start()
             note("The controller and the broker are up.")
-            with open(changes_path, "w", buffering=1) as changes_file:
-                run = Run(cluster, seed, partial(print, file=changes_file))
+            with open(changes_path, "w", buffering=1) as changes_file, SimulatedBroker(cluster) as broker:
+                run = Run(cluster, broker, seed, partial(print, file=changes_file))
                 run.run_rounds(rounds)
             cluster.check_brokers()
             has_passed = print_result(run.judge)
