@@ -55,6 +55,8 @@ class ChangeMaker:
         for topic in names.TOPICS[:4]:
             self.create_topic(topic)
         self.alter_configs("broker", "", {key: self.next_value() for key in CONFIG_KEYS["broker"]})
+        for group in names.GROUPS:
+            self.alter_configs("group", group, {key: self.next_value() for key in CONFIG_KEYS["group"]})
         for change in (self.change_quota, self.change_scram_user, self.change_token, self.change_protection):
             change()
         self.replace_acls()

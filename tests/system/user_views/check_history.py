@@ -33,9 +33,11 @@ def whole_history(it: Comparison) -> set[Fact]:
 def check_audit(it: Comparison) -> None:
     whole = whole_history(it)
     expected = {fact for fact in whole if it.rights.sees(fact, fact.offset)}
-    # An entry without a visible change is left out with its author.
+    # An entry without a visible change is left out as a whole, so its author does not count as hidden.
     visible_entries = {fact.offset for fact in expected if fact.kind != "authors"}
-    expected = {fact for fact in expected if fact.offset in visible_entries}
+    if not it.sees_all_changes:
+        whole = {fact for fact in whole if fact.kind != "authors" or fact.offset in visible_entries}
+    expected &= whole
     pages = read_audit(it.send, it.present.offset, it.random.choice(PAGE_LIMITS))
     it.compare_changes("/v1/audit", pages, lambda: audit_facts(pages), expected, whole)
     if it.rights.acls.allows_everyone and not it.sees_all_changes:
@@ -68,7 +70,7 @@ def sees_difference(it: Comparison, fact: Fact, first: Moment, second: Moment, h
     since = it.rights.public_since(fact)
     if not it.rights.sees(fact, second.offset):
         return False
-    if since <= first.offset:
+    if it.rights.sees(fact, first.offset):
         return True
     offsets = [change.offset or 0 for change in history if change.resource == fact.resource]
     offsets = [offset for offset in offsets if first.offset <= offset < second.offset]

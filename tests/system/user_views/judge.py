@@ -38,18 +38,15 @@ class Judge:
             self.count(route, kind, bool(facts.of_kinds(expected, kind)), bool(facts.of_kinds(hidden, kind)))
         for cause, differing in (("lacks", expected - actual), ("must not have", actual - expected)):
             for kind in sorted({fact.kind for fact in differing}):
-                shown = sorted(map(str, facts.of_kinds(differing, kind)))[:SHOWN_FACTS_MAX]
-                self.report(route, f"{cause} {kind}", rights, response, "; ".join(shown))
+                self.report(route, f"{cause} {kind}", rights, response, show(differing, kind))
         if response.status == 200:
-            self.check_hidden_kinds(route, rights, response, {fact.kind for fact in hidden - actual})
+            self.check_hidden_kinds(route, rights, response, hidden - actual)
 
-    def check_hidden_kinds(self, route: str, rights: Rights, response: Response, left_out: set[str]) -> None:
+    def check_hidden_kinds(self, route: str, rights: Rights, response: Response, left_out: set[Fact]) -> None:
         header = response.headers["YAKt-Hidden"]
         named = set() if header is None else {kind.strip() for kind in header.split(",")}
-        if left_out - named:
-            self.report(
-                route, "does not name a kind that it leaves out", rights, response, f"{sorted(left_out - named)}"
-            )
+        for kind in sorted({fact.kind for fact in left_out} - named):
+            self.report(route, f"leaves out {kind} without naming that kind", rights, response, show(left_out, kind))
         if wrong := named - (set(facts.KINDS) - rights.complete_kinds()):
             self.report(route, "names a kind that is unknown or complete", rights, response, f"{sorted(wrong)}")
         if " /v1/" in response.request:
@@ -113,6 +110,10 @@ class Judge:
             for name, outcomes in sorted(self.totals(position).items()):
                 print(f"{name:40}" + "".join(f"{outcomes[it]:13}" for it in OUTCOMES))
             print()
+
+
+def show(found: set[Fact], kind: str) -> str:
+    return "; ".join(sorted(map(str, facts.of_kinds(found, kind)))[:SHOWN_FACTS_MAX])
 
 
 def without_acls(value: Any) -> Any:

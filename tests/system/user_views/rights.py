@@ -41,25 +41,32 @@ class Rights:
             case "quotas":
                 return stock.describes_cluster_configs
             case "tokens":
-                return self.sees_token(fact.resource)
+                return self.sees_token(fact.resource, offset)
             case "brokers":
                 return stock.describes_cluster or fact.subject == "address"
             case _:
                 return stock.describes_cluster
 
     def public_since(self, fact: Fact) -> int:
+        """From this offset on, no deleted ACL hides the fact."""
+        if fact.kind == "tokens":
+            return max(self.acls.public_since(*resource) for _, *resource in self.token_permissions(fact.resource))
         resource_type = ACL_RESOURCE_TYPES.get(fact.kind)
         return self.acls.public_since(resource_type, fact.resource) if resource_type else 0
 
-    def sees_token(self, id: str) -> bool:
+    def token_permissions(self, id: str) -> list[tuple[str, str, str]]:
+        """Each of these operations, with the type and the name of its resource, shows the token."""
+        return [("Describe", "DelegationToken", id), ("DescribeTokens", "User", self.tokens[id].owner.principal)]
+
+    def sees_token(self, id: str, offset: int | None = None) -> bool:
         """A broker knows no deleted token. It confirms this rule for each token that exists."""
         token = self.tokens[id]
-        is_visible = (
-            self.caller.principal in token.parties
-            or self.acls.allows(self.caller, "Describe", "DelegationToken", id)
-            or self.acls.allows(self.caller, "DescribeTokens", "User", token.owner.principal)
+        is_visible = self.caller.principal in token.parties or any(
+            self.acls.allows(self.caller, operation, resource_type, name)
+            and (offset is None or offset >= self.acls.public_since(resource_type, name))
+            for operation, resource_type, name in self.token_permissions(id)
         )
-        if not token.is_deleted and is_visible != (Fact("tokens", id) in self.stock.facts):
+        if offset is None and not token.is_deleted and is_visible != (Fact("tokens", id) in self.stock.facts):
             raise SystemExit(f"The suite's rule differs from the stock broker for {self.caller} and the token {id}.")
         return is_visible
 
@@ -71,11 +78,11 @@ class Rights:
 
     def statuses_of_changes(self) -> set[int]:
         """The right statuses of deltas and the history. The owner of only a deleted token may be refused."""
-        stock = self.stock
+        stock, visible_tokens = self.stock, list(filter(self.sees_token, self.tokens))
         has_right = stock.describes_cluster or stock.describes_cluster_configs or stock.alters_cluster
         if has_right or any(stock.allowed_names.values()) or facts.of_kinds(stock.facts, "tokens"):
             return {200}
-        return {200, 403} if any(map(self.sees_token, self.tokens)) else {403}
+        return {200, 403} if visible_tokens else {403}
 
     def complete_kinds(self) -> set[str]:
         """The kinds that one right on the cluster shows completely."""
