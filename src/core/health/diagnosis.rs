@@ -19,6 +19,16 @@ pub(super) struct Diagnosis {
     remedies: Vec<Remedy>,
 }
 
+/// The text with the singular or the plural of each `{singular|plural}`.
+fn inflect(text: &str, count: usize) -> String {
+    let parts = text.split(['{', '}']).map(|part| match part.split_once('|') {
+        Some((singular, _)) if count == 1 => singular,
+        Some((_, plural)) => plural,
+        None => part,
+    });
+    parts.collect()
+}
+
 impl ProblemKind {
     /// A problem of so many objects, of which these are the first. It is not a problem if the count is 0.
     pub(super) fn of(self, count: usize, objects: impl IntoIterator<Item = String>) -> Diagnosis {
@@ -31,8 +41,8 @@ impl ProblemKind {
             name: row.name.into(),
             severity: row.severity,
             count,
-            summary: row.summary.replace("{n}", &subject),
-            hint: row.effect.into(),
+            summary: inflect(&row.summary.replace("{n}", &subject), count),
+            hint: inflect(row.effect, count).into(),
             object_type: row.object_type.into(),
             objects: objects.into_iter().take(NAMED_MAX).collect(),
         };
@@ -125,5 +135,27 @@ impl Diagnosis {
             self.kind
         );
         (self.state_details(remedies.iter().map(|remedy| remedy.text.clone())).problem, remedies)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn verbs_and_pronouns_agree_with_the_count() {
+        let text = |count| {
+            let problem = ProblemKind::BrokersWithoutMetadata.of(count, []).problem;
+            format!("{}. {}", problem.summary, problem.hint)
+        };
+        assert_eq!(
+            [text(1), text(3)],
+            [
+                "1 broker is alive, but does not read the metadata log. \
+                 It serves outdated metadata, and does not know new topics or leaders.",
+                "3 brokers are alive, but do not read the metadata log. \
+                 They serve outdated metadata, and do not know new topics or leaders."
+            ]
+        );
     }
 }

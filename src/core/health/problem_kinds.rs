@@ -31,7 +31,8 @@ pub(super) struct KindRow {
     pub(super) object_type: &'static str,
     pub(super) claim: HealthClaim,
     pub(super) level: CauseLevel,
-    /// `{n}` stands for the number and the noun, with "is" or "are" behind it.
+    /// `{n}` stands for the number and the noun, with "is" or "are" behind it. In both texts, `{gets|get}` has the
+    /// words for one object and for several.
     pub(super) summary: &'static str,
     /// The beginning of the hint; it can be empty. Remedies follow from the evidence, so they are not here.
     pub(super) effect: &'static str,
@@ -80,25 +81,25 @@ problem_kinds! {
         "Two metadata logs of one cluster", "";
     DifferentState, "different_state", Critical, "controller", VotersHaveNoFault, ControllerFault,
         "{n} running with other metadata than the other voters",
-        "It refuses reads if it differs from a majority, or from the leader.";
+        "{It refuses|Each refuses} reads if it differs from a majority, or from the leader.";
     OldControllersActive, "old_controllers_active", Critical, "controller", VotersHaveNoFault, ControllerFault,
         "Controllers that this quorum has replaced are active again", "";
     OmittedAuthorizer, "omitted_authorizer", Critical, "controller", VotersHaveNoFault, Independent,
         "{n} refusing admin requests, because authorizer.class.name is missing",
         "Brokers are still served.";
     DuplicateBrokers, "duplicate_brokers", Critical, "broker", BrokersWork, BrokerFault,
-        "{n} running twice, as on a copy of its directory",
+        "{n} running twice, as on a copy of {its directory|their directories}",
         "Either process can register after a restart, and records that only the other one has are then lost.";
     DivergedBrokers, "diverged_brokers", Critical, "broker", BrokersWork, BrokerFault,
-        "{n} ahead of the controllers, and gets no metadata",
+        "{n} ahead of the controllers, and {gets|get} no metadata",
         "The controllers run on empty disks or on an older copy of the metadata.";
     RefusedBrokers, "refused_brokers", Critical, "broker", BrokersWork, BrokerFault,
         "{n} refused by the controllers, and cannot start", "";
     RefusedInternalTopics, "refused_internal_topics", Critical, "topic", PartitionsAreInSync, Partition,
-        "{n} needed by clients, but the controllers refuse to create it", "";
+        "{n} needed by clients, but the controllers refuse to create {it|them}", "";
     BrokersWithoutMetadata, "brokers_without_metadata", Critical, "broker", BrokersWork, BrokerFault,
-        "{n} alive, but does not read the metadata log",
-        "It serves outdated metadata, and does not know new topics or leaders.";
+        "{n} alive, but {does|do} not read the metadata log",
+        "{It serves|They serve} outdated metadata, and {does|do} not know new topics or leaders.";
     ExpiredBrokerCertificates, "expired_broker_certificates", Critical, "broker", BrokersWork, BrokerFault,
         "{n} using an expired certificate or CA",
         "Clients and followers cannot open new connections.";
@@ -121,12 +122,12 @@ problem_kinds! {
         "{n} not applying the stored configuration",
         "A broker that rejects one key also ignores later changes of the others, such as the retention.";
     IsolatedLeaders, "isolated_leaders", Warning, "broker", BrokersWork, BrokerFault,
-        "{n} leading partitions, but healthy followers cannot fetch from it", "";
+        "{n} leading partitions, but healthy followers cannot fetch from {it|them}", "";
     DroppedBrokers, "dropped_brokers", Warning, "broker", BrokersWork, BrokerFault,
         "{n} running, but dropped from the ISRs of other leaders", "";
     FlappingBrokers, "flapping_brokers", Warning, "broker", BrokersWork, BrokerFault,
         "{n} flapping: fenced three times within 10 minutes",
-        "Each time, all partitions with a replica on it stall, also if it is demoted.";
+        "Each time, all partitions with a replica on {it|such a broker} stall, also if it is demoted.";
     UnreachableBrokers, "unreachable_brokers", Warning, "broker", BrokersWork, BrokerFault,
         "{n} sending heartbeats, but a listener no longer accepts connections",
         "Clients may be cut off, too.";
@@ -149,7 +150,7 @@ problem_kinds! {
         "A broker that stays silent is fenced when its session ends.";
     DemotedBrokers, "demoted_brokers", Warning, "broker", OperationsWork, Independent,
         "{n} demoted",
-        "It leads only where no other replica is in sync.";
+        "{It leads|They lead} only where no other replica is in sync.";
     SlowDisks, "slow_disks", Warning, "controller", VotersHaveNoFault, ControllerFault,
         "{n} slowed down by the disk", "";
     SlowLinks, "slow_links", Warning, "controller", VotersHaveNoFault, ControllerFault,
@@ -176,7 +177,7 @@ problem_kinds! {
         "{n} in an unknown state: the leader still waits for a response or a report", "";
     UnreportedControllers, "unreported_controllers", Warning, "controller", VotersHaveNoFault, Quorum,
         "{n} following the leader, but no report arrives from there",
-        "Its disk, its clock and its certificates are unknown. It sends its reports to advertised.listeners of the leader.";
+        "{Its disk, its clock and its|Their disks, clocks and} certificates are unknown. {It sends its|They send their} reports to advertised.listeners of the leader.";
     OfflineControllers, "offline_controllers", Warning, "controller", VotersFollow, Quorum,
         "{n} down, or cannot be reached by the leader",
         "Metadata writes need a majority of the voters.";
