@@ -21,7 +21,7 @@ use kafka_protocol::messages::create_topics_response::{
 };
 use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicName};
 
-use self::refused_internal_topics::is_needed_by_cluster;
+use self::refused_internal_topics::ClusterNeed;
 pub use self::refused_internal_topics::refused_internal_topics;
 use self::response_encoding::SharedDefaultsResponse;
 use super::{
@@ -125,7 +125,7 @@ fn create_topics(
             .with_throttle_time_ms(new_topics.quota.throttle_time_ms())
             .with_topics(results),
         default_configs: new_topics.default_configs,
-        is_needed_by_cluster: is_needed_by_cluster(request, ctx),
+        cluster_need: ClusterNeed::of(request, ctx),
     };
     let decision = new_topics.quota.save_in(Decision::write(records, response));
     Ok(new_topics.policy_guard.save_unless_validate_only(request.validate_only, decision))

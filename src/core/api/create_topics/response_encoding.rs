@@ -9,6 +9,7 @@ use kafka_protocol::messages::CreateTopicsResponse;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use kafka_protocol::protocol::Encodable;
 
+use super::refused_internal_topics::ClusterNeed;
 use crate::api::AnyResponse;
 use crate::rules::configs::created_topic_configs::{
     CONFIGS_SINCE_VERSION, TopicDefaults, put_length,
@@ -18,8 +19,8 @@ use crate::rules::configs::created_topic_configs::{
 pub(super) struct SharedDefaultsResponse {
     pub(super) response: CreateTopicsResponse,
     pub(super) default_configs: Option<Arc<TopicDefaults>>,
-    /// Whether a refused internal topic is a problem of the cluster.
-    pub(super) is_needed_by_cluster: bool,
+    /// `None`: a refused internal topic is no problem of the cluster.
+    pub(super) cluster_need: Option<ClusterNeed>,
 }
 
 impl SharedDefaultsResponse {
@@ -101,7 +102,7 @@ mod tests {
             ];
             let response = CreateTopicsResponse::default().with_throttle_time_ms(7);
             let shared_response = SharedDefaultsResponse {
-                is_needed_by_cluster: false,
+                cluster_need: None,
                 response: response.with_topics(topics),
                 default_configs: Some(Arc::new(TopicDefaults::of(&ConfigLayers::default()))),
             };
