@@ -26,6 +26,9 @@ pub struct MovesReport {
     pub is_rebalancing: bool,
     /// Whether planned copies need `allow_unknown_disks`, because the free space of their destinations is unknown.
     pub has_unknown_disks: bool,
+    /// Only in `/v1/moves/plan`, and only if true: the decommission needs `force`, because some replicas cannot move.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_force: bool,
     /// The throttle of each broker in bytes per second, for each direction.
     pub throttle: u64,
     /// Partitions that are moving.

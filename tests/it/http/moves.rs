@@ -2,7 +2,18 @@
 
 use serde_json::json;
 
+use super::client::Client;
 use super::node::Node;
+use super::users_fixture::settings_from_lines;
+
+#[tokio::test]
+async fn plan_is_no_write() {
+    let node = Node::with_settings(|it| *it = settings_from_lines("yakt.http.writes=false")).await;
+    let client = Client::connect(node.address()).await;
+    let plan = client.get("/v1/moves/plan").await;
+    assert_eq!((plan.status, plan.json().get("needs_force")), (200, None), "{plan:?}");
+    assert_eq!(client.post("/v1/rebalance", "").await.status, 403);
+}
 
 #[tokio::test]
 async fn decommission_is_planned_started_paused_and_cancelled() {
@@ -25,6 +36,7 @@ async fn decommission_is_planned_started_paused_and_cancelled() {
         (&fetched_plan["state"], &fetched_plan["brokers"]),
         (&plan["state"], &plan["brokers"])
     );
+    assert_eq!(fetched_plan["needs_force"], true);
     for (method, path, status, expected) in [
         ("GET", "/v1/moves/plan?decommission=9", 404, "Broker 9 is not registered"),
         ("GET", "/v1/moves/plan?decommission=one", 400, "id of a broker"),

@@ -6,13 +6,12 @@ use axum::Extension;
 use axum::extract::{Query, State};
 use serde::Deserialize;
 
-use super::moves::send_to_leader;
 use crate::http::HttpContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
-use yakt_core::api::yakt_only::required_acls::CHANGE_MOVES;
+use yakt_core::api::yakt_only::required_acls::{CHANGE_MOVES, check_cluster_permissions};
 use yakt_core::api::yakt_only::{MovesAction, MovesRequest};
 use yakt_core::moves::report::MovesReport;
 
@@ -24,13 +23,16 @@ query_parameters! {
     }
 }
 
-/// `GET /v1/moves/plan`. It needs the same permissions as the dry runs.
+/// `GET /v1/moves/plan`. It needs the same ACLs as the dry runs, but no listener that takes writes.
 pub(crate) async fn get_move_plan(
     State(context): State<Arc<HttpContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PlanQuery>>,
 ) -> Result<JsonReply<MovesReport>, HttpError> {
-    context.authorize_change(&client, CHANGE_MOVES)?;
+    check_cluster_permissions(
+        &client.read_context(&context.current_state(), &context.settings),
+        CHANGE_MOVES,
+    )?;
     let action = match query.decommission.map(|id| id.parse()) {
         None => MovesAction::Rebalance(Vec::new()),
         Some(Ok(id)) => MovesAction::Decommission {
@@ -44,5 +46,7 @@ pub(crate) async fn get_move_plan(
         }
     };
     let request = MovesRequest { is_dry_run: true, is_command: false, ..MovesRequest::new(action) };
-    send_to_leader(&context, &client, request).await
+    let JsonReply { body, stamp } = context.send_operation(request, &client).await?;
+    let report = MovesReport { needs_force: body.refusal.is_some(), ..body.report };
+    Ok(JsonReply { body: report, stamp })
 }

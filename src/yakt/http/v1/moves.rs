@@ -318,7 +318,7 @@ async fn submit_moves_action(
     send_to_leader(context, client, request).await
 }
 
-pub(super) async fn send_to_leader(
+async fn send_to_leader(
     context: &HttpContext,
     client: &HttpCaller,
     request: MovesRequest,
