@@ -21,8 +21,6 @@ use yakt_core::rules::configs::config_keys::{self, is_secret};
 
 /// After this time the remaining entries stay without old values.
 const LOOKUP_TIMEOUT_MS: i64 = 10_000;
-/// The time limit of the look-up for folded entries, which the console waits for.
-const FOLDED_LOOKUP_TIMEOUT_MS: i64 = 2_000;
 
 /// Finds old values for the entries of one request or stream. It holds no past state between two pages.
 #[derive(Clone)]
@@ -87,14 +85,12 @@ impl PreviousValues {
             entries.iter_mut().filter(|entry| self.needs_old_values(entry)).collect();
         selected_entries.sort_by_key(|entry| entry.offset);
         let clock = Arc::clone(&self.context.clock);
-        let timeout_ms =
-            if self.should_fold_entries { FOLDED_LOOKUP_TIMEOUT_MS } else { LOOKUP_TIMEOUT_MS };
         let mut missing_count = selected_entries.len();
         let started_at = clock.ticks();
         for batch_entries in selected_entries.chunk_by_mut(|a, b| a.batch_offset == b.batch_offset)
         {
             let offset = batch_entries[0].batch_offset;
-            if clock.ticks().ms_since(started_at) > timeout_ms {
+            if clock.ticks().ms_since(started_at) > LOOKUP_TIMEOUT_MS {
                 break;
             }
             let state = self.state_at_offset(builder, log, offset)?;
