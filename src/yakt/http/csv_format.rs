@@ -46,8 +46,8 @@ const CONTENT_TYPE: HeaderValue =
 #[derive(Clone, Copy)]
 pub(crate) struct CsvRequested;
 
-/// Columns that follow the others if the response has the field `sizes`.
-const SIZE_COLUMNS: &[&str] = &["bytes", "disk_bytes"];
+/// Columns that a file has only if the response has the field `sizes`.
+const SIZE_COLUMNS: &[&str] = &["bytes", "disk_bytes", "fullest_disk_percent", "disks"];
 
 /// How to convert a JSON response to CSV.
 #[derive(Debug)]
@@ -56,7 +56,7 @@ pub(super) struct CsvFormat {
     pub(super) rows_key: &'static str,
     /// A list in each row. Each of its elements gets a row of its own.
     pub(super) nested_list_key: Option<&'static str>,
-    /// The fields that become columns, of a row or of its inner element.
+    /// The fields that become columns, of a row or of its inner element. Programs may count columns, so new ones go last.
     pub(super) columns: &'static [&'static str],
 }
 
@@ -92,19 +92,51 @@ pub(super) const TOPICS: &CsvFormat = &CsvFormat {
         "states",
         "config",
         "assumed",
+        "bytes",
+        "disk_bytes",
+        "retention_bytes",
+        "retention_limit",
+        "protected",
     ],
 };
 /// `/v1/partitions`.
 pub(super) const ALL_PARTITIONS: &CsvFormat = &CsvFormat {
     rows_key: "partitions",
     nested_list_key: None,
-    columns: &["topic", "partition", "leader", "replicas", "isr", "adding", "removing", "states"],
+    columns: &[
+        "topic",
+        "partition",
+        "leader",
+        "replicas",
+        "isr",
+        "adding",
+        "removing",
+        "states",
+        "bytes",
+        "disk_bytes",
+    ],
 };
 /// `/v1/brokers`.
 pub(super) const BROKERS: &CsvFormat = &CsvFormat {
     rows_key: "brokers",
     nested_list_key: None,
-    columns: &["id", "status", "rack", "leader_count", "replica_count", "epoch"],
+    columns: &[
+        "id",
+        "status",
+        "rack",
+        "leader_count",
+        "replica_count",
+        "epoch",
+        "endpoints",
+        "out_of_sync_count",
+        "in_controlled_shutdown",
+        "demoted",
+        "changed_at",
+        "log_dirs",
+        "bytes",
+        "fullest_disk_percent",
+        "disks",
+    ],
 };
 /// `/v1/quotas`.
 pub(super) const QUOTAS: &CsvFormat =
@@ -257,8 +289,8 @@ impl CsvFormat {
     fn write_csv(&self, json: &Value, has_header: bool) -> anyhow::Result<Vec<u8>> {
         let mut writer =
             csv::WriterBuilder::new().terminator(csv::Terminator::CRLF).from_writer(Vec::new());
-        let size_columns = if json.get("sizes").is_some() { SIZE_COLUMNS } else { &[] };
-        let columns = [self.columns, size_columns].concat();
+        let mut columns = self.columns.to_vec();
+        columns.retain(|name| json.get("sizes").is_some() || !SIZE_COLUMNS.contains(name));
         if has_header {
             writer.write_record(&columns)?;
         }
@@ -267,7 +299,9 @@ impl CsvFormat {
             let nested_rows =
                 self.nested_list_key.and_then(|nested_rows| row[nested_rows].as_array());
             for element in nested_rows.map_or(single_row, Vec::as_slice) {
-                let column_value = |name: &&str| element.get(name).or_else(|| row.get(name));
+                let column_value = |name: &&str| {
+                    [element, row, &row["disks"]].into_iter().find_map(|it| it.get(name))
+                };
                 writer.write_record(
                     columns.iter().map(|name| format_cell(name, column_value(name))),
                 )?;
@@ -319,10 +353,22 @@ fn is_csv_requested(request: &Request) -> Result<bool, HttpError> {
 fn format_cell(column: &str, value: Option<&Value>) -> String {
     match value {
         None => String::new(),
-        Some(Value::Number(time)) if column == "time" => utc(time.as_i64().unwrap_or_default()),
+        Some(Value::Number(time)) if ["time", "changed_at"].contains(&column) => {
+            utc(time.as_i64().unwrap_or_default())
+        }
+        Some(Value::Array(endpoints)) if column == "endpoints" => {
+            escape_formulas(&endpoints.iter().map(format_address).collect::<Vec<_>>().join(" "))
+        }
+        Some(disks) if column == "disks" => escape_formulas(&format_value(&disks["log_dirs"])),
         Some(Value::Number(number)) => number.to_string(),
         Some(value) => escape_formulas(&format_value(value)),
     }
+}
+
+/// `kafka-1:9092`, `[::1]:9092`.
+fn format_address(endpoint: &Value) -> String {
+    let (host, port) = (format_value(&endpoint["host"]), &endpoint["port"]);
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// A value as text. Only the whole text is escaped, because a formula cannot begin after `=` or a space.

@@ -41,6 +41,9 @@ pub(crate) struct LogDirJson {
     /// The free space of that volume; null: unknown.
     #[schema(required = true)]
     usable_bytes: Option<u64>,
+    /// How much of that volume is not free, in percent; null: unknown.
+    #[schema(required = true)]
+    pub(super) used_percent: Option<u8>,
 }
 
 impl LogDirJson {
@@ -48,13 +51,19 @@ impl LogDirJson {
         let is_offline = dir.error_code != 0;
         let known = |bytes: i64| u64::try_from(bytes).ok().filter(|_| !is_offline);
         let replicas = dir.topics.iter().flat_map(|topic| &topic.partitions);
+        let (total_bytes, usable_bytes) = (known(dir.total_bytes), known(dir.usable_bytes));
+        let used_percent = total_bytes
+            .filter(|total| *total > 0)
+            .zip(usable_bytes)
+            .map(|(total, usable)| (100.0 * (1.0 - usable as f64 / total as f64)).round() as u8);
         Self {
             path: dir.log_dir.to_string(),
             is_offline,
             bytes: sum_if_known(replicas.map(|replica| known(replica.partition_size)))
                 .filter(|_| !is_offline),
-            total_bytes: known(dir.total_bytes),
-            usable_bytes: known(dir.usable_bytes),
+            total_bytes,
+            usable_bytes,
+            used_percent,
         }
     }
 }

@@ -213,8 +213,8 @@ async fn unavailable_static_config_is_shown_as_broker_default() {
     }
     let csv = send_raw_request(node.address(), "GET", "/v1/topics?format=csv", &[], "").await.body;
     for row in [
-        ",1,,,,,cleanup_policy=broker default retention_ms=broker default\r\n",
-        ",1,,3600000,,retention.ms=3600000,cleanup_policy=broker default\r\n",
+        ",1,,,,,cleanup_policy=broker default retention_ms=broker default,,,\r\n",
+        ",1,,3600000,,retention.ms=3600000,cleanup_policy=broker default,,time,\r\n",
     ] {
         assert!(csv.contains(row), "{csv}");
     }

@@ -255,6 +255,7 @@ async fn quotas_are_listed_and_lists_support_csv() {
         ("/v1/quotas", 3, "user=alice,producer_byte_rate=1024.0"),
         ("/v1/partitions", 5, "orders,1,1,3 1,1,,,under_replicated at_min_isr not_preferred"),
         ("/v1/brokers", 4, "3,ALIVE,south,1,3,"),
+        ("/v1/brokers", 4, ",h:9092,1,false,false,"),
         ("/v1/topics", 4, ",retention.ms=3600000"),
         ("/v1/users", 1, "user,mechanism,iterations"),
     ] {

@@ -144,6 +144,27 @@ async fn page_begins_after_its_deleted_first_row() {
 }
 
 #[tokio::test]
+async fn next_is_null_on_the_last_page() {
+    let lists = Lists::start().await;
+    for path in LISTS.map(|(path, _)| path).into_iter().chain(["/v1/topics/row50?limit=9"]) {
+        assert_eq!(lists.client.get(path).await.json().get("next"), Some(&Value::Null), "{path}");
+    }
+}
+
+#[tokio::test]
+async fn page_can_begin_at_a_topic_whose_name_is_a_cursor() {
+    let lists = Lists::start().await;
+    let (_, name) = read_page(&lists.client, "/v1/topics?sort=partitions&limit=1", "topics").await;
+    let name = name.unwrap();
+    for name in ["A", &name] {
+        lists.node.submit_write(requests::create_topic_request(name, 1, 1), 7).await;
+    }
+    let (_, next) = read_page(&lists.client, "/v1/topics?limit=1", "topics").await;
+    let page = lists.client.get(&format!("/v1/topics?from={}", next.unwrap())).await.json();
+    assert_eq!(page["topics"][0]["name"], name);
+}
+
+#[tokio::test]
 async fn row_numbers_need_a_fixed_state() {
     let lists = Lists::start().await;
     let offset = lists.client.get("/v1/cluster").await.metadata_offset();
@@ -156,7 +177,8 @@ async fn row_numbers_need_a_fixed_state() {
         "/v1/diff?from=0&skip=2",
         "/v1/partitions?from=2",
         "/v1/users?from=2",
-        &format!("/v1/topics?sort=retention&from={}", next.unwrap()),
+        &format!("/v1/topics?sort=retention&from={}", next.as_ref().unwrap()),
+        &format!("/v1/topics?from={}", next.unwrap()),
     ] {
         assert_eq!(lists.client.get(path).await.status, 400, "{path}");
     }

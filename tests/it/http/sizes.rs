@@ -165,10 +165,10 @@ async fn topics_and_disks_have_the_reported_sizes() {
     };
     let text = csv("&sizes=true").await;
     assert!(
-        text.contains(",assumed,bytes,disk_bytes\r\n") && text.contains(",31,60\r\n"),
+        text.contains(",assumed,bytes,disk_bytes,retention_bytes,") && text.contains(",31,60,"),
         "{text}"
     );
-    assert!(csv("").await.contains(",assumed\r\n"));
+    assert!(csv("").await.contains(",assumed,retention_bytes,retention_limit,protected\r\n"));
     let list = client.get("/v1/partitions?topic=a&sizes=true").await.json();
     let sizes = [0, 1].map(|index| {
         let partition = &list["partitions"][index];
@@ -178,16 +178,20 @@ async fn topics_and_disks_have_the_reported_sizes() {
     assert_eq!(client.get("/v1/partitions").await.json()["partitions"][0].get("bytes"), None);
 
     let disks = client.get("/v1/disks").await.json();
-    let dir = |path, bytes| json!({"path": path, "is_offline": false, "bytes": bytes, "total_bytes": 1000, "usable_bytes": 400});
-    let expected = json!({"id": 1, "bytes": 138, "log_dirs": [dir("/a", 110), dir("/b", 28)], "unknown_reason": null});
+    let dir = |path, bytes| json!({"path": path, "is_offline": false, "bytes": bytes, "total_bytes": 1000, "usable_bytes": 400, "used_percent": 60});
+    let expected = json!({"id": 1, "bytes": 138, "fullest_disk_percent": 60, "log_dirs": [dir("/a", 110), dir("/b", 28)], "unknown_reason": null});
     assert_eq!(disks["brokers"][0], expected);
+    assert_eq!(client.get("/v1/brokers?sizes=true").await.json()["brokers"][0]["disks"], expected);
+    let text = client.get("/v1/brokers?sizes=true&ids=1&format=csv").await.body;
+    let columns = ",log_dirs,bytes,fullest_disk_percent,disks\r\n";
+    assert!(text.contains(columns) && text.contains(",138,60,path=/a "), "{text}");
     assert!(disks["measured_at"].is_i64(), "{disks}");
     assert_eq!(client.get("/v1/topics?sizes=true&at=now").await.status, 400);
 
     create_topic(&node, "new", &[&[1]]).await;
     assert_eq!(topic_sizes(&client, "sort=size").await[3], json!(["new", null, null]));
     node.submit_write(heartbeat_request(&node, 1).with_want_fence(true), 1).await;
-    let expected = json!({"id": 1, "bytes": null, "log_dirs": [], "unknown_reason": "it is down"});
+    let expected = json!({"id": 1, "bytes": null, "fullest_disk_percent": null, "log_dirs": [], "unknown_reason": "it is down"});
     assert_eq!(client.get("/v1/disks").await.json()["brokers"][0], expected);
 }
 
@@ -216,7 +220,7 @@ async fn sum_that_lacks_a_part_is_unknown() {
         json!([{"broker": 2, "reason": "it reports no log directory"}])
     );
     let broker = &client.get("/v1/disks").await.json()["brokers"][0];
-    let expected = json!({"path": "/failed", "is_offline": true, "bytes": null, "total_bytes": null, "usable_bytes": null});
+    let expected = json!({"path": "/failed", "is_offline": true, "bytes": null, "total_bytes": null, "usable_bytes": null, "used_percent": null});
     assert_eq!((&broker["bytes"], &broker["log_dirs"][1]), (&Value::Null, &expected));
 }
 

@@ -55,7 +55,7 @@ async fn v1_routes_return_cluster_resources() {
         (&broker_json["rack"], &broker_json["endpoints"]),
         (&json!("r"), &json!([endpoint]))
     );
-    assert_eq!(brokers.as_object().map(|fields| fields.len()), Some(1), "{brokers}");
+    assert_eq!(brokers.as_object().map(|fields| fields.len()), Some(2), "{brokers}");
 
     let topics = client.get("/v1/topics?limit=1").await.json();
     assert_eq!((&topics["topics"][0]["name"], &topics["next"]), (&json!("a"), &json!("b.c")));

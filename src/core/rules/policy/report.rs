@@ -46,8 +46,8 @@ pub struct PolicyReport {
     pub unprotected_count: usize,
     /// Reasons why rules may not be enforced, one sentence each.
     pub warnings: Vec<String>,
-    /// Only for `GET /v1/policy`: pass this as from to get further violations and protected topics; absent: that was all.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// Only for `GET /v1/policy`: pass this as from to get further violations and protected topics; null: that was all.
+    #[serde(default)]
     pub next: Option<String>,
     /// The first entries that are not listed.
     #[serde(skip)]

@@ -10,16 +10,20 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::disks::BrokerDisksJson;
 use super::json_views;
 use super::json_views::{BrokerJson, CredentialJson};
+use super::list_topics::{SizeSourcesJson, request_sizes};
 use super::partition_conditions::are_all_replicas_in_sync;
 use crate::http::HttpContext;
-use crate::http::extractors::CheckedExtractor;
+use crate::http::auth::authorization::HttpCaller;
+use crate::http::extractors::{CheckedExtractor, parse_flag};
 use crate::http::history::state_at::RequestedState;
 use crate::http::history::work_queue::{ITEMS_PER_ELEMENT, ItemBudget, ListQueue};
 use crate::http::page_cursor;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::{HttpError, JsonReply};
+use crate::http::size_measurement::{SizeCache, SizeMeasurement};
 use yakt_core::base::ids::BrokerId;
 use yakt_core::image::{BrokerRegistration, Image, PartitionCursor};
 use yakt_core::records::AccessControlEntryRecord;
@@ -90,9 +94,12 @@ pub(crate) fn parse_limit(text: Option<&str>, max_limit: usize) -> Result<usize,
 pub(crate) struct BrokersJson {
     /// By id.
     brokers: Vec<BrokerJson>,
-    /// Pass this as from to get the next page; absent: that was all.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    /// Pass this as from to get the next page; null: that was all.
+    #[schema(required = true)]
     next: Option<String>,
+    /// Where the sizes come from; absent unless they are requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sizes: Option<SizeSourcesJson>,
 }
 
 query_parameters! {
@@ -102,23 +109,33 @@ query_parameters! {
         list: ListQuery,
         /// Only the brokers with these ids, separated by commas.
         ids: Option<String> = Schema(r#"{"type": "string", "pattern": "^[0-9]{1,9}(,[0-9]{1,9})*$"}"#),
+        /// true: ask the brokers for their sizes and disks, which takes up to 15 seconds. Not with at.
+        sizes: Option<String> = Flag,
     }
 }
 
 /// `GET /v1/brokers`. The search also finds racks, hosts, ids, and `fenced` brokers.
 pub(crate) async fn get_brokers(
+    State(context): State<Arc<HttpContext>>,
+    Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
+    Extension(size_cache): Extension<SizeCache>,
     requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<BrokersQuery>>,
-) -> Response {
-    queue
-        .respond_with_budget(move |budget| list_brokers(requested_state.image(), &query, budget))
-        .await
+) -> Result<Response, HttpError> {
+    let needs_sizes = parse_flag("sizes", query.sizes.clone())? == Some(true);
+    let sizes =
+        request_sizes(needs_sizes, &context, &http_caller, &requested_state, &size_cache)?.await;
+    let list = move |budget: &ItemBudget| {
+        list_brokers(requested_state.image(), &query, sizes.as_deref(), budget)
+    };
+    Ok(queue.respond_with_budget(list).await)
 }
 
 fn list_brokers(
     image: &Image,
     query: &BrokersQuery,
+    sizes: Option<&SizeMeasurement>,
     budget: &ItemBudget,
 ) -> Result<JsonReply<BrokersJson>, HttpError> {
     let parse_ids =
@@ -143,15 +160,18 @@ fn list_brokers(
     let brokers = page.into_iter();
     let brokers = brokers.map(|broker| {
         let incarnation = image.incarnation(broker.incarnation_id);
-        BrokerJson::new(image, broker, incarnation).with_counts(
+        let mut json = BrokerJson::new(image, broker, incarnation).with_counts(
             image,
             broker,
             out_of_sync.get(&broker.id).copied().unwrap_or(0),
-        )
+        );
+        json.disks = sizes.map(|sizes| Box::new(BrokerDisksJson::new(image, broker, sizes)));
+        json
     });
+    let sizes = sizes.map(|sizes| SizeSourcesJson::new(image, sizes));
     Ok(JsonReply::at_image_end(
         image,
-        BrokersJson { brokers: brokers.collect(), next: next_page_start },
+        BrokersJson { brokers: brokers.collect(), next: next_page_start, sizes },
     ))
 }
 

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use utoipa::ToSchema;
 
+use super::disks::BrokerDisksJson;
 use yakt_core::base::ids::{BrokerId, ConfigResource, Endpoint, security_protocol};
 use yakt_core::image::{
     BrokerRegistration, BrokerStatus, ConfigurationImage, ControllerRegistration, Image,
@@ -130,6 +131,9 @@ pub(crate) struct BrokerJson {
     /// Whether it leads only where no other replica is in sync; only in `/v1/brokers`.
     #[serde(skip_serializing_if = "Option::is_none")]
     demoted: Option<bool>,
+    /// Its entry of `/v1/disks`; only in `/v1/brokers?sizes=true`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) disks: Option<Box<BrokerDisksJson>>,
 }
 
 impl BrokerJson {
@@ -188,6 +192,7 @@ impl BrokerJson {
             out_of_sync_count: None,
             changed_at: None,
             demoted: None,
+            disks: None,
         }
     }
 }
@@ -236,8 +241,8 @@ pub(crate) struct TopicDetailsJson {
     /// How many of them lack a leader or a replica, or move.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unwell_count: Option<usize>,
-    /// Ask from here on for more; absent: that was all.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    /// The index of the next partition. Pass it as from to get the next page; null: that was all.
+    #[schema(required = true)]
     pub(crate) next: Option<i32>,
 }
 

@@ -3,6 +3,7 @@
 mod topic_filter;
 mod topic_lister;
 mod topic_order;
+mod topic_retention;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -16,6 +17,7 @@ use utoipa::ToSchema;
 
 use self::topic_filter::TopicFilter;
 use self::topic_order::TopicOrder;
+use self::topic_retention::RetentionLimit;
 use super::partition_conditions;
 use crate::client::broker_files::BrokerFileCache;
 use crate::http::HttpContext;
@@ -143,6 +145,9 @@ struct TopicJson {
     /// `retention.bytes` as it applies, for each partition; -1: no limit of size. Absent if it is not known.
     #[serde(skip_serializing_if = "Option::is_none")]
     retention_bytes: Option<i64>,
+    /// Which of the two limits delete records. Absent if that is not known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retention_limit: Option<RetentionLimit>,
     /// The settings of the topic itself.
     #[schema(required = true)]
     config: Option<BTreeMap<String, String>>,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::TopicJson;
+use super::topic_retention::TopicRetention;
 use crate::http::broker_configs::{Assumption, InheritedConfigs, InheritedValue};
 use crate::http::size_measurement::SizeMeasurement;
 use crate::http::v1::json_views::id;
@@ -65,12 +66,17 @@ impl<'a> TopicLister<'a> {
         self.min_isr.value_for_topic(self.image, topic, MIN_INSYNC_REPLICAS)
     }
 
-    pub(super) fn retention(&self, topic: &str) -> TopicValue<'_> {
+    fn retention_ms(&self, topic: &str) -> TopicValue<'_> {
         self.retention.value_for_topic(self.image, topic, RETENTION_MS)
     }
 
-    pub(super) fn retention_bytes(&self, topic: &str) -> Option<i64> {
-        parse_number(self.retention_bytes.value_for_topic(self.image, topic, RETENTION_BYTES).0)
+    pub(super) fn retention(&self, topic: &str) -> TopicRetention<'_> {
+        let bytes = self.retention_bytes.value_for_topic(self.image, topic, RETENTION_BYTES);
+        TopicRetention {
+            cleanup_policy: self.cleanup_policy(topic).0,
+            ms: parse_number(self.retention_ms(topic).0),
+            bytes: parse_number(bytes.0),
+        }
     }
 
     pub(super) fn cleanup_policy(&self, topic: &str) -> TopicValue<'_> {
@@ -106,7 +112,7 @@ impl<'a> TopicLister<'a> {
         let cleanup_policy = self.cleanup_policy(name);
         let assumed_fields = [
             ("min_insync_replicas", min_isr.1),
-            ("retention_ms", retention.1),
+            ("retention_ms", self.retention_ms(name).1),
             ("cleanup_policy", cleanup_policy.1),
         ];
         let assumed_fields =
@@ -124,10 +130,11 @@ impl<'a> TopicLister<'a> {
                 .0
                 .filter(|_| has_configs)
                 .map(|text| text.trim().parse().unwrap_or(1)),
-            retention_ms: parse_number(retention.0).filter(|_| has_configs),
+            retention_ms: retention.ms.filter(|_| has_configs),
             cleanup_policy: cleanup_policy.0.filter(|_| has_configs).map(str::to_owned),
             assumed: assumed_fields.filter(|_| has_configs).collect(),
-            retention_bytes: self.retention_bytes(name).filter(|_| has_configs),
+            retention_bytes: retention.bytes.filter(|_| has_configs),
+            retention_limit: retention.limit().filter(|_| has_configs),
             config: has_configs.then(|| topic_config().collect()),
             protected: self.policy.as_ref().is_some_and(|policy| policy.is_protected(name)),
         }

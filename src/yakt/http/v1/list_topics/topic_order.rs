@@ -65,6 +65,14 @@ enum SortValue {
     Conditions(ConditionCounts),
 }
 
+/// An order, whether it is descending, and the value and the name of a topic in it.
+type TopicCursor = ((TopicOrder, bool), (Option<SortValue>, String));
+
+/// Whether this is a [`TopicCursor`]. In the ascending order of names, all other texts are names.
+fn is_cursor(text: &str) -> bool {
+    matches!(page_cursor::decode::<TopicCursor>(Some(text)), Ok(Some(_)))
+}
+
 /// An order with its direction, and the start of the requested page.
 pub(super) struct TopicSorting {
     pub(super) order: TopicOrder,
@@ -80,10 +88,9 @@ impl TopicSorting {
         from: Option<String>,
     ) -> Result<Self, HttpError> {
         let mut sorting = Self { order, is_descending, start: None };
-        if sorting.is_order_of_image() {
+        if sorting.is_order_of_image() && !from.as_deref().is_some_and(is_cursor) {
             sorting.start = from.map(|name| (None, name));
-        } else if let Some((of_list, start)) =
-            page_cursor::decode::<((TopicOrder, bool), _)>(from.as_deref())?
+        } else if let Some((of_list, start)) = page_cursor::decode::<TopicCursor>(from.as_deref())?
         {
             if of_list != (order, is_descending) {
                 return Err(HttpError::bad_request("from is the next of a list in another order."));
@@ -110,7 +117,7 @@ impl TopicSorting {
         lister: &TopicLister<'_>,
         has_configs: &dyn Fn(&str) -> bool,
     ) -> String {
-        if self.is_order_of_image() {
+        if self.is_order_of_image() && !is_cursor(topic.name()) {
             return topic.name().to_owned();
         }
         page_cursor::encode(&(
@@ -186,12 +193,7 @@ impl TopicSorting {
                 return lister.cleanup_policy(name).0.map(|text| SortValue::Text(text.to_owned()));
             }
             TopicOrder::MinInsyncReplicas => parse_number(lister.min_isr_text(name).0),
-            // No limit is the longest retention, and a limit of size alone the next one.
-            TopicOrder::Retention => parse_number(lister.retention(name).0).map(|ms| match ms {
-                -1 if lister.retention_bytes(name).is_some_and(|bytes| bytes >= 0) => i64::MAX - 1,
-                -1 => i64::MAX,
-                _ => ms,
-            }),
+            TopicOrder::Retention => lister.retention(name).sort_value(),
             TopicOrder::Settings => Some(lister.topic_overrides(name).len() as i64),
         };
         number.map(SortValue::Number)
