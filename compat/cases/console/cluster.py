@@ -73,6 +73,7 @@ class ConsoleCluster(Cluster):
         self.proxy = ""
         self.incarnations: dict[int, str] = {}
         self.clients: dict[str, AdminClient] = {}
+        self.client_login: dict[str, str] = {}
 
     def __enter__(self) -> Self:
         try:
@@ -86,8 +87,8 @@ class ConsoleCluster(Cluster):
         """The address of the console."""
         return f"http://{self.http[CONTROLLERS[0]]}/"
 
-    def start(self) -> None:
-        properties = {
+    def shared_properties(self) -> dict[str, object]:
+        return {
             "yakt.cluster.name": self.name,
             "broker.session.timeout.ms": 3000,
             # On a loaded machine, the default causes elections, during which a write over HTTP gets 503.
@@ -96,8 +97,10 @@ class ConsoleCluster(Cluster):
             "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "super.users": "User:ANONYMOUS;User:admin",
         }
+
+    def start(self) -> None:
         for node in self.controller_addresses:
-            self.declare_controller(node, properties).start(wait=False)
+            self.declare_controller(node, self.shared_properties()).start(wait=False)
         self.wait(lambda: self.get("/v1/cluster")["controller"] is not None)
 
     def restart(self, node: int) -> None:
@@ -154,7 +157,7 @@ class ConsoleCluster(Cluster):
         """A client lives as long as the answers that it waits for."""
         if client_id not in self.clients:
             options = {"bootstrap.servers": self.controller_addresses[CONTROLLERS[0]], "client.id": client_id, "log_level": 0}
-            self.clients[client_id] = AdminClient(options)
+            self.clients[client_id] = AdminClient(options | self.client_login)
         return self.clients[client_id]
 
     def create(self, names: list[str], assignment: list[list[int]], client_id: str = "terraform") -> None:
@@ -207,10 +210,18 @@ class ConsoleCluster(Cluster):
         resource = ConfigResource(kind, name, incremental_configs=[entry])
         self.settle(lambda: self.admin(client_id).incremental_alter_configs([resource]))
 
-    def allow(self, principal: str, name: str, *, is_prefix: bool = False, is_denied: bool = False) -> None:
+    def allow(
+        self,
+        principal: str,
+        name: str,
+        *,
+        is_prefix: bool = False,
+        is_denied: bool = False,
+        operation: AclOperation = AclOperation.READ,
+    ) -> None:
         pattern = ResourcePatternType.PREFIXED if is_prefix else ResourcePatternType.LITERAL
         permission = AclPermissionType.DENY if is_denied else AclPermissionType.ALLOW
-        entry = AclBinding(ResourceType.TOPIC, name, pattern, principal, "*", AclOperation.READ, permission)
+        entry = AclBinding(ResourceType.TOPIC, name, pattern, principal, "*", operation, permission)
         self.settle(lambda: self.admin("terraform").create_acls([entry]))
 
     def allow_many(self, principals: list[str], topic: str) -> None:

@@ -76,3 +76,26 @@ def a_plan_names_the_brokers_that_it_leaves_out_and_follows_new_ones(look: Look)
         it.sees(r"0 brokers can take replicas \(brokers that were registered over HTTP cannot: 102, 103\)")
         it.cluster.start_live_broker(1, {}, {})
         it.sees(r"1 partition to move, of unknown size.*orders\s+0\s+101, 102 → (1, 102|102, 1)")
+
+
+def a_tab_that_returns_is_marked_until_it_is_current(look: Look) -> None:
+    def set_hidden(is_hidden: bool) -> None:
+        script = """(value) => {
+            Object.defineProperty(document, "hidden", { configurable: true, value });
+            document.dispatchEvent(new Event("visibilitychange"));
+        }"""
+        it.page.evaluate(script, is_hidden)
+
+    with look.new_cluster() as it:
+        it.cluster.register(101, "north")
+        it.sees("Healthy")
+        set_hidden(True)
+        it.cluster.set_status(101, "FENCED")
+        (node,) = it.cluster.controllers.values()
+        node.pause()
+        set_hidden(False)
+        text = it.page.locator("body").inner_text()
+        node.resume()
+        assert "Health unknown" in text and "Healthy" not in text, text
+        it.sees(r"1 broker is down \(fenced\)")
+        expect(it.page.locator(".dimmed")).to_have_count(0)

@@ -1,6 +1,7 @@
 """Looks at YAKt's page as people do. Prints a line for each thing that is as it should be."""
 
 import re
+import subprocess
 import sys
 import time
 from collections.abc import Callable
@@ -9,6 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import freshness
+import logins
 import long_lists
 import reading_position
 import searches
@@ -18,6 +20,8 @@ from browser import chromium
 from cluster import CONTROLLERS, ConsoleCluster
 from playwright.sync_api import TimeoutError, expect
 from session import Look, Step
+
+from harness.node import YAKT
 
 #: Clients whose name is like this must not be able to run anything in the page.
 EVIL = "<img src=x onerror=alert(1)>"
@@ -36,10 +40,10 @@ QUESTIONS: list[tuple[str, list[Step], str, str, str]] = [
     ("which quotas are set", ["Access", "Quotas"], r"user alice.*producer_byte_rate = 1 MiB/s", "/v1/quotas", "1048576"),
     ("which users have passwords", ["Access", "Users"], r"alice.*SCRAM-SHA-256", "/v1/users", "alice"),
     ("which settings are overridden", ["Topics", "orders", "Settings"], r"retention\.ms.*1 hour.*7 days.*this topic", "/v1/topics/orders/configs", '"default":"604800000"'),
-    ("which topics have own settings", ["Topics", ("With override", "retention.ms")], r"orders.*1 topic", "/v1/topics?config=retention.ms", '"total":1'),
+    ("which topics have own settings", ["Topics", ("With override", "retention.ms")], r"1 topic.*orders", "/v1/topics?config=retention.ms", '"total":1'),
     ("replicas and partitions of all topics", ["Topics", "Partitions ", "Partitions "], r"orders\s+1 reassigning\s+3\s+2.*payments\.events protected\s+healthy\s+2\s+2", "/v1/topics?sort=partitions&order=desc", '"replication_factor":2'),
     ("are replicas in several racks", ["Partitions", "All replicas in one rack"], r"one-rack", "/v1/partitions?state=one_rack", "one-rack"),
-    ("which topics have no spare replica", ["Topics", "No spare replica"], r"payments\.events.*single.*2 topics", "/v1/topics?state=no_spare_replica", "payments.events"),
+    ("which topics have no spare replica", ["Topics", "No spare replica"], r"2 topics.*payments\.events.*single", "/v1/topics?state=no_spare_replica", "payments.events"),
     ("which topics violate a rule", ["Policy"], r"old\s+enforce.*replication\.factor=2\.\..*replication\.factor of single is 1.*payments\.events\s+by rule pay", "/v1/policy", '"violation_count":1'),
     ("is this topic protected", ["Topics", "payments.events"], r"Protected by rule pay", "/v1/topics?q=payments", '"protected":true'),
     ("the audit as a file", ["Changes"], r"Download as CSV", "/v1/audit?format=csv", "time,offset,principal"),
@@ -47,7 +51,7 @@ QUESTIONS: list[tuple[str, list[Step], str, str, str]] = [
 ]
 #: The same while broker 102 is down.
 QUESTIONS_WHILE_DOWN: list[tuple[str, list[Step], str, str, str]] = [
-    ("which topics have no spare replica", ["Topics", "No spare replica"], r"evil.*payments\.events.*single.*3 topics", "/v1/topics?state=no_spare_replica", '"total":3'),
+    ("which topics have no spare replica", ["Topics", "No spare replica"], r"3 topics.*evil.*payments\.events.*single", "/v1/topics?state=no_spare_replica", '"total":3'),
     ("which partitions are offline", ["Partitions", "Offline"], r"single.*offline", "/v1/partitions?state=offline", "single"),
     ("which replica is out of sync", ["Topics", "orders"], r"102 \(down\)", "/v1/partitions?topic=orders", '"isr":[101]'),
     ("which broker is down since when", ["Brokers"], r"102.*down \(fenced\) since \d.*south\s+0\s+–\s+5\s+–\s+5", "/v1/brokers?q=fenced", '"changed_at"'),
@@ -182,7 +186,12 @@ def one_change_has_before_and_after(look: Look) -> None:
 
 def all_settings_can_be_searched(look: Look) -> None:
     look.go("topics/orders?tab=settings")
-    look.page.get_by_role("button", name=re.compile(r"Show all \d+ settings")).click()
+    button = look.page.get_by_role("button", name=re.compile(r"Show all \d+ settings|Show only overrides"))
+    place = button.bounding_box()
+    button.click()
+    expect(button).to_have_text("Show only overrides")
+    expect(button).to_be_focused()
+    assert button.bounding_box()["y"] == place["y"]
     look.page.get_by_label("Name of the setting").fill("segment.by")
     expect(look.page.get_by_role("table", name="Settings").get_by_role("cell")).to_have_text(
         ["segment.bytes", "broker default", "1 GiB", "–"]
@@ -204,6 +213,9 @@ def values_of_brokers_are_reported_or_called_their_default(look: Look) -> None:
         other.sees(r"No brokers.*Controllers\s+1\s+node 3001 is active")
         expect(other.page.get_by_role("status")).not_to_contain_text("Healthy")
         cluster.start_live_broker(1, {"log.retention.hours": "72"})
+        for screen in ("topics", ""):
+            other.go(screen)
+            other.sees(r"There are no topics yet.*--create --topic NAME --partitions 12 --replication-factor 1\b")
         cluster.create(["orders"], [[1]])
         other.go("topics")
         other.sees(r"3 days\s+delete")
@@ -229,7 +241,7 @@ def sizes_are_reported_or_called_unknown(look: Look) -> None:
         other.sees(r"__own.*0 B.*2\.0 kB.*3\.0 MB.*unreported.*unknown.*Brokers were asked for sizes at")
         other.go("topics?sort=size&order=desc")
         other.page.get_by_role("button", name="Without internal topics").click()
-        other.sees(r"3\.0 MB.*2\.0 kB.*unknown.*3 topics")
+        other.sees(r"3 topics.*3\.0 MB.*2\.0 kB.*unknown")
         other.go("topics/b")
         other.sees(r"Size\s+3\.0 MB\s+Size of all replicas\s+3\.0 MB.*ISR\s+Size\s+0\s+healthy.*3\.0 MB")
         other.go("brokers")
@@ -342,6 +354,7 @@ def a_demotion_is_no_cause_and_no_skew(look: Look) -> None:
         expect(look.main()).not_to_contain_text("A rebalance")
         look.go("brokers/101")
         look.sees(r"What prevents the stop: \d+ partitions would be offline.*Waiting does not help")
+        expect(look.main()).not_to_contain_text("--if-can-stop")
     finally:
         look.cluster.set_status(102, "ALIVE")
         look.cluster.request("/v1/brokers/103/demote", method="DELETE")
@@ -364,6 +377,20 @@ def a_decommission_shows_its_moves(look: Look) -> None:
     finally:
         look.cluster.cancel_decommission(103)
     look.sees("No decommission or rebalance is in progress")
+
+
+def the_controller_accepts_the_command_of_a_plan_with_obstacles(look: Look) -> None:
+    with look.new_cluster() as it:
+        for broker in (1, 2):
+            it.cluster.start_live_broker(broker, {}, {})
+        it.cluster.create(["movable"], [[1]])
+        it.cluster.create(["everywhere"], [[1, 2]])
+        it.go("moves/plan?decommission=1")
+        it.sees(r"1 replica of broker 1 cannot move.*How to start it.* --force --yes")
+        words = it.main().locator("pre").inner_text().replace("HOST:PORT", it.cluster.controller_addresses[CONTROLLERS[0]]).split()
+        result = subprocess.run([YAKT, *words[1:]], capture_output=True, text=True, check=False)
+        assert result.returncode == 0, result
+        assert it.cluster.get("/v1/moves")["operations"] == ["decommission of broker 1"]
 
 
 def seven_tabs_live_beside_each_other(look: Look) -> None:
@@ -406,6 +433,8 @@ def a_controller_that_dies_is_a_problem(look: Look) -> None:
     look.cluster.kill(other)
     expect(look.page.get_by_role("status")).to_contain_text("active controller: none")
     look.sees(r"No active controller confirms this page.*Brokers\s+4.*Recent changes.*created")
+    look.go("controllers")
+    look.sees(rf"{dying}\s+may be down: its state is unknown without an active controller")
     look.cluster.restart(other)
     expect(look.page.get_by_role("status")).to_contain_text(re.compile(r"active controller: \d"))
     expect(look.page.locator(".notice")).to_have_count(0)
@@ -441,6 +470,9 @@ LOOKS: list[Callable[[Look], None]] = [
     searches.changes_name_the_command_that_undoes_them,
     searches.settings_and_authors_are_found_as_they_are_shown,
     searches.users_are_found_with_and_without_their_type,
+    searches.a_search_finds_a_part_or_says_why_not,
+    searches.the_link_of_a_topic_is_its_name_in_the_text,
+    searches.a_typed_time_stays_in_its_field_or_is_refused,
     all_settings_can_be_searched,
     values_of_brokers_are_reported_or_called_their_default,
     sizes_are_reported_or_called_unknown,
@@ -456,14 +488,18 @@ LOOKS: list[Callable[[Look], None]] = [
     a_broker_that_comes_back_leaves_no_false_problem,
     questions_while_a_broker_is_down,
     a_decommission_shows_its_moves,
+    the_controller_accepts_the_command_of_a_plan_with_obstacles,
     a_demotion_is_no_cause_and_no_skew,
     usability.names_of_topics_wrap_last,
     usability.long_names_break_no_short_words,
     older_changes_leave_none_out,
     long_lists.pages_neither_skip_nor_repeat_rows,
     long_lists.the_next_page_is_near_for_a_keyboard,
+    long_lists.rows_that_move_up_unread_are_on_the_next_page,
     long_lists.exports_and_differences_are_complete,
     long_lists.all_deletions_that_can_be_undone_are_named,
+    long_lists.the_time_that_is_left_is_that_of_the_first_of_many_deletions,
+    long_lists.the_newest_changes_get_their_old_values_first,
     usability.long_lists_keep_page_order_and_position,
     reading_position.position_survives_timers_that_fire_during_back,
     reading_position.position_is_saved_without_a_pause_after_scrolling,
@@ -474,7 +510,14 @@ LOOKS: list[Callable[[Look], None]] = [
     freshness.a_failed_request_is_named_and_repeated,
     freshness.a_screen_of_an_earlier_visit_is_marked,
     freshness.a_node_that_hangs_is_not_healthy,
+    freshness.a_tab_that_returns_is_marked_until_it_is_current,
     freshness.a_plan_names_the_brokers_that_it_leaves_out_and_follows_new_ones,
+    logins.the_operator_logs_in_with_the_token_also_after_a_restart,
+    logins.a_user_logs_in_and_out_and_sees_nothing_of_the_one_before,
+    logins.a_client_certificate_needs_no_login_page,
+    logins.no_password_is_asked_for_on_an_unprotected_connection,
+    logins.an_anonymous_user_is_asked_to_log_in_only_if_it_sees_nothing,
+    logins.hidden_things_are_named_with_their_acl_and_never_called_absent,
     a_controller_that_dies_is_a_problem,
     a_stopped_node_says_that_the_page_is_old,
     secured.a_secured_cluster_with_a_stock_broker_is_shown_with_and_without_a_leader,

@@ -18,6 +18,17 @@ expect.set_options(timeout=TIMEOUT_MS)
 Step = str | tuple[str, str]
 
 
+def sees(page: Page, text: str) -> None:
+    # Over several lines, as people read it.
+    expect(page.get_by_role("main")).to_have_text(re.compile(text, re.DOTALL), use_inner_text=True)
+
+
+def log_in(page: Page, user: str, password: str) -> None:
+    page.get_by_label("User", exact=True).fill(user)
+    page.get_by_label("Password", exact=True).fill(password)
+    page.get_by_role("button", name="Log in", exact=True).click()
+
+
 class Look:
     """A cluster, and a page of it that notes whatever goes wrong."""
 
@@ -63,8 +74,7 @@ class Look:
         return self.page.get_by_role("main")
 
     def sees(self, text: str) -> None:
-        # Over several lines, as people read it.
-        expect(self.main()).to_have_text(re.compile(text, re.DOTALL), use_inner_text=True)
+        sees(self.page, text)
 
     def answer(self, question: tuple[str, list[Step], str, str, str]) -> None:
         what, steps, said, route, part = question

@@ -111,7 +111,7 @@ def keys_lead_to_all_screens(look: Look) -> None:
     tab_to(look.page, "Name")
     look.page.keyboard.press("Enter")
     look.page.keyboard.press("Enter")
-    look.sees(r"orders.*one-rack.*2 topics")
+    look.sees(r"2 topics.*orders.*one-rack")
     expect(look.page.get_by_role("columnheader", name="Name")).to_have_attribute("aria-sort", "descending")
     tab_to(look.page, "orders")
     look.page.keyboard.press("Enter")
@@ -219,13 +219,18 @@ def screen_readers_find_no_fault(look: Look) -> None:
     phone = {"viewport": NARROW, "color_scheme": "dark"}
     for options, screens in (({}, SCREENS.values()), (phone, ["", "topics", "topics/orders"])):
         page = look.open(**options)
-        page.evaluate(AXE.read_text())
         for screen in screens:
             show(page, f"{look.cluster.root()}#/{screen}")
-            found = page.evaluate("axe.run({ resultTypes: ['violations'], preload: false }).then((it) => it.violations)")
-            look.wrong.extend(f"{screen}: {it['id']}: {it['nodes'][0]['html']}" for it in found)
+            look.wrong.extend(find_faults(page))
         page.context.close()
     look.ignore("status of 404")
+
+
+def find_faults(page: Page) -> list[str]:
+    if not page.evaluate("'axe' in window"):
+        page.evaluate(AXE.read_text())
+    found = page.evaluate("axe.run({ resultTypes: ['violations'], preload: false }).then((it) => it.violations)")
+    return [f"{page.url}: {it['id']}: {it['nodes'][0]['html']}" for it in found]
 
 
 def the_policy_allows_only_files_of_the_node(look: Look) -> None:

@@ -3,7 +3,7 @@
 import { filter } from "./address.js";
 import { number, setting } from "./format.js";
 import { PAGE_ROWS, PagedTable, Pages, SECTION_ROWS, usePageRoute } from "./paging.js";
-import { Answer, Command, Field, State, Table, Tabs, TopicLink } from "./parts.js";
+import { Answer, Command, Field, None, State, searchAdvice, Table, Tabs, TopicLink } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 
 /** The principal of clients without authentication. */
@@ -70,7 +70,7 @@ function UnsortedList({ route, field, sortedMax, label, columns, keyOf, what, si
   const note = html`<span class="note">Only lists of up to ${number(sortedMax)} rows can be sorted.</span>`;
   return html`
     <${Answer} read=${read}>${(/** @type {any} */ it) => html`
-      <${Pages} page=${{ count: it[field].length, next: it.next }} what=${what} list=${list} csv=${route} note=${note}>
+      <${Pages} page=${{ count: it[field].length, keys: it[field].map(keyOf), next: it.next }} what=${what} list=${list} csv=${route} note=${note}>
         <${Table} label=${label} columns=${columns.map((column) => ({ ...column, sort: undefined }))} rows=${it[field]} keyOf=${keyOf} />
       <//>`}<//>`;
 }
@@ -94,7 +94,7 @@ export function AclTable({ query, none, isSection = false }) {
   return html`
     <${Answer} read=${read}>${(/** @type {any} */ it) => {
       const isSuper = query.principal !== undefined && it.super_users.includes(query.principal);
-      const empty = html`<p class="none">${none}${it.authorizer && isWhole && (it.everyone_if_no_acl ? " On the controllers, allow.everyone.if.no.acl.found allows all users." : " The controllers allow only super users; brokers have their own allow.everyone.if.no.acl.found.")}</p>`;
+      const empty = html`<${None} advice=${searchAdvice(query.q ?? null)}>${none}${it.authorizer && isWhole && (it.everyone_if_no_acl ? " On the controllers, allow.everyone.if.no.acl.found allows all users." : " The controllers allow only super users; brokers have their own allow.everyone.if.no.acl.found.")}<//>`;
       return html`
       ${!it.authorizer && html`<p class="note">These controllers have no authorizer (authorizer.class.name), so they allow every request.</p>`}
       ${it.authorizer && it.super_users.includes(ANONYMOUS) && html`<p class="band attention">${ANONYMOUS} is a super user on the controllers: they allow every request that comes without authentication.</p>`}
@@ -172,7 +172,7 @@ function Acls() {
     <form class="filters" onSubmit=${(/** @type {Event} */ event) => event.preventDefault()}>
       <${Field} name="principal" label="What may this user do?" hint="e.g. alice" isSearch=${true} />
       <${Field} name="topic" label="Who may use this topic?" hint="e.g. orders" />
-      <${Field} name="q" label="Any word" />
+      <${Field} name="q" label="Containing" />
     </form>
     ${principal === null ? html`<p class="wait">Loading …</p>` : html`<${AclTable} query=${asked} none=${Object.keys(asked).length === 0 ? "There are no ACLs." : "No ACLs match."} />`}`;
 }
@@ -199,7 +199,7 @@ function Users() {
     <${Answer} read=${read}>${(/** @type {any} */ it) => html`
       <${SortableList} answer=${it} route=${route} field="users" label="Users with SCRAM credentials" columns=${columns}
         what="SCRAM credential" keyOf=${(/** @type {any} */ row) => `${row.user} ${row.mechanism}`} order=${(/** @type {any} */ row) => row.user}
-        none=${html`<p class="none">${words === "" ? "No user has a SCRAM credential." : "No users match."}</p>`} />`}<//>
+        none=${html`<${None} advice=${searchAdvice(words)}>${words === "" ? "No user has a SCRAM credential." : "No users match."}<//>`} />`}<//>
     <${Command} about="How to set a password" command=${`kafka-configs.sh --bootstrap-server BROKER --alter \\
   --entity-type users --entity-name USER --add-config 'SCRAM-SHA-512=[password=PASSWORD]'`} />`;
 }
@@ -241,7 +241,7 @@ function QuotaTable({ words, label, none, list }) {
   return html`
     <${Answer} read=${useRead(route)}>${(/** @type {any} */ it) => html`
       <${SortableList} answer=${it} route=${route} field="quotas" label=${label} columns=${QUOTA_COLUMNS} what="entity" list=${list}
-        keyOf=${(/** @type {any} */ row) => JSON.stringify(row.entity)} order=${entity} none=${html`<p class="none">${none}</p>`} />`}<//>`;
+        keyOf=${(/** @type {any} */ row) => JSON.stringify(row.entity)} order=${entity} none=${html`<${None} advice=${searchAdvice(words)}>${none}<//>`} />`}<//>`;
 }
 
 function Quotas() {

@@ -7,10 +7,22 @@ import { Maintenance } from "./maintenance.js";
 import { Problems } from "./overview.js";
 import { PagedTable } from "./paging.js";
 import { BrokerPartitions } from "./partitions.js";
-import { Answer, BrokerLink, Chips, Command, Field, Heading, State, Tabs, unbroken } from "./parts.js";
+import {
+  Answer,
+  BrokerLink,
+  Chips,
+  Command,
+  Field,
+  Heading,
+  None,
+  State,
+  searchAdvice,
+  Tabs,
+  unbroken,
+} from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 import { Settings } from "./settings.js";
-import { Disks, diskUsed, SizeSources, sizeOrUnknown, usedPercent, useSizes } from "./sizes.js";
+import { Disks, diskUsed, SizeSources, sizeOrUnknown, useSizes } from "./sizes.js";
 
 /** The problems that say more about a broker than its registration does, and how its state names them. */
 const FAULTS = /** @type {Record<string, string>} */ ({
@@ -89,14 +101,17 @@ const outOfSync = ({ id, out_of_sync_count: count }) =>
 const addresses = (broker) => broker.endpoints.map(hostAndPort).join(", ");
 
 /**
- * Whether the search finds a broker. A number must be its whole id, rack or port, since every address has most digits.
- * @param {any} broker
+ * The brokers that a search finds. Every address has most digits, so a number is a whole id, rack or port, or else a part of an id.
+ * @param {any[]} brokers
  * @param {string} text  in lowercase
  */
-function isFound(broker, text) {
-  const ports = broker.endpoints.map((/** @type {any} */ it) => it.port);
-  if (/^\d+$/.test(text)) return [broker.id, broker.rack, ...ports].map(String).includes(text);
-  return [broker.rack ?? "", addresses(broker)].some((it) => it.toLowerCase().includes(text));
+function findBrokers(brokers, text) {
+  if (!/^\d+$/.test(text)) {
+    return brokers.filter((it) => [it.rack ?? "", addresses(it)].some((field) => field.toLowerCase().includes(text)));
+  }
+  const numbers = (/** @type {any} */ it) => [it.id, it.rack, ...it.endpoints.map((/** @type {any} */ at) => at.port)];
+  const exact = brokers.filter((it) => numbers(it).map(String).includes(text));
+  return exact.length > 0 ? exact : brokers.filter((it) => String(it.id).includes(text));
 }
 
 export function Brokers() {
@@ -156,26 +171,28 @@ export function Brokers() {
         {
           label: "Fullest disk",
           sort: "disk",
-          value: (row) => usedPercent(disksOf(row).log_dirs) ?? -1,
+          value: (row) => disksOf(row).fullest_disk_percent ?? -1,
           isNumber: true,
-          cell: (row) => diskUsed(disks, disksOf(row).log_dirs),
+          cell: (row) => diskUsed(disks, disksOf(row).log_dirs, disksOf(row).fullest_disk_percent),
         },
         { label: "Address", cell: addresses },
         { label: "Log directories", isNumber: true, isWide: true, cell: (row) => row.log_dirs.length },
       ];
-      const rows = it.brokers.filter(
-        (/** @type {any} */ row) => isFound(row, words) && (!wanted || row.fenced === (wanted === "down")),
-      );
+      const rows = findBrokers(it.brokers, words).filter((row) => !wanted || row.fenced === (wanted === "down"));
       if (rows.length === 0) {
-        return html`<p class="none">${it.brokers.length === 0 ? html`There are no brokers yet. The <a href=${link("")}>overview</a> shows how to add the first one.` : "No brokers match."}</p>`;
+        return html`<${None} advice=${searchAdvice(words)}>${it.brokers.length === 0 ? html`There are no brokers yet. The <a href=${link("")}>overview</a> shows how to add the first one.` : "No brokers match."}<//>`;
       }
       const idOf = (/** @type {any} */ row) => row.id;
+      const csvQuery = new URLSearchParams({
+        ...(rows.length < it.brokers.length && { ids: rows.map(idOf).join() }),
+        ...(disks.problem === null && { sizes: "true" }),
+      });
       const note =
         up.length > 1 &&
         html`<span class="note">Skew is the difference from the average of the brokers that are up. ${remedy}</span>`;
       return html`
         <${PagedTable} label="Brokers" columns=${columns} rows=${rows} keyOf=${idOf} order=${idOf} what="broker" note=${note}
-          csv=${rows.length < it.brokers.length ? `/v1/brokers?ids=${rows.map(idOf)}` : "/v1/brokers"} />
+          csv=${`/v1/brokers?${csvQuery}`} />
         <${SizeSources} read=${disks} />`;
     }}<//>
     <h2>Broker events</h2>

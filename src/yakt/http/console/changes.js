@@ -4,8 +4,9 @@ import { filter, go, link } from "./address.js";
 import { Changes, reason, useAudit, What } from "./changes_list.js";
 import { Differences, useDifferences } from "./difference.js";
 import { exactly, tool, who } from "./format.js";
+import { areAuthorsHidden } from "./hidden.js";
 import { Pages, useCursor } from "./paging.js";
-import { Answer, Chips, Field } from "./parts.js";
+import { Answer, Chips, Field, HiddenValue, None, searchAdvice } from "./parts.js";
 import { html, useAddress } from "./request.js";
 import { useTypedTime } from "./time_field.js";
 import { Undo, UndoRequest } from "./undo.js";
@@ -25,12 +26,13 @@ const KINDS = /** @type {const} */ ([
 ]);
 
 /**
- * What people type finds a part of a name; `=orders` the name itself, and `orders*` its beginning.
+ * What people type finds a part of a name; `=orders` the name itself, and `orders*` its beginning. The node has no pattern
+ * for the end of a name, so `*ders` finds a part, too.
  * @param {string} text
  */
 function pattern(text) {
   if (text.startsWith("=")) return text.slice(1);
-  return text.includes("*") ? text : `*${text}*`;
+  return /^[^*]+\*$/.test(text) ? text : `*${text.replace(/^\*|\*$/g, "")}*`;
 }
 
 /**
@@ -59,12 +61,14 @@ export function AllChanges() {
   const part = new URLSearchParams(asked);
   part.set("limit", String(ENTRIES));
   if (older) part.set("to", older);
+  const parts = ["topic", "user"].map((name) => query.get(name)?.replace(/^\*|\*$/g, "") ?? null);
+  const advice = [query.get("q"), ...parts].map(searchAdvice).find(Boolean);
   const read = useAudit(isRead && wrong === "" ? part : null);
   return html`
     <h1>Changes</h1>
     <${Chips} name="action" label="Kind of change" choices=${KINDS} />
     <form class="filters" onSubmit=${(/** @type {Event} */ event) => event.preventDefault()}>
-      <${Field} name="q" label="Any word" isSearch=${true} />
+      <${Field} name="q" label="Containing" isSearch=${true} />
       <${Field} name="user" label="User" hint="part of the name" />
       <${Field} name="topic" label="Topic" hint="part of the name" />
       <${Field} name="from" label="Since" hint="e.g. yesterday" />
@@ -80,7 +84,7 @@ export function AllChanges() {
       /** @type {any} */ it,
     ) => html`
       <${Pages} page=${{ count: it.entries.length, next: it.next === null ? null : String(it.next) }} what="change"
-        csv=${`/v1/audit?before=true&${asked}`} none=${html`<p class="none">No changes match these filters.</p>`}>
+        csv=${`/v1/audit?before=true&${asked}`} none=${html`<${None} advice=${advice}>No changes match these filters.<//>`}>
         <${Changes} entries=${it.entries} filters=${asked} />
       <//>
     `}<//>`;
@@ -99,7 +103,7 @@ export function OneChange({ offset }) {
   // A search for an object must not go on to older entries. Without one, an event can begin in them.
   const range = { to: String(first + 1), ...(object !== undefined && { from: String(first) }) };
   const read = useAudit(isNumber ? new URLSearchParams({ ...part, ...range, limit: "1", routine: "true" }) : null);
-  const missing = html`<p class="band" role="alert">There is no change at this offset. <a href=${link("changes")}>All changes</a></p>`;
+  const missing = html`<${None} advice=${html`<a href=${link("changes")}>All changes</a>`}>There is no change at this offset.<//>`;
   const details = (/** @type {any} */ { entries }) => {
     const entry = entries.find((/** @type {any} */ it) => it.offset === first);
     return entry === undefined ? missing : html`<${ChangeDetails} entry=${entry} part=${part} />`;
@@ -117,14 +121,15 @@ function ChangeDetails({ entry, part }) {
   // The ISR changes of a large event would hide its other effects.
   const filters = { ...part, routine: String(began === entry) };
   const differences = useDifferences(String(began.offset), String(end), filters);
+  const absent = areAuthorsHidden() ? html`<${HiddenValue} />` : "–";
   const hasSeveral = began.offset < end - 1;
   return html`
     <p class="sentence"><${What} entry=${entry} hasUndo=${false} /></p>
     <dl class="facts">
       <div><dt>Time</dt><dd>${exactly(entry.time)}</dd></div>
       <div><dt>By</dt><dd>${who(entry)}</dd></div>
-      <div><dt>Client</dt><dd>${tool(entry) || "–"}</dd></div>
-      <div><dt>${entry.because === null ? "API" : "Reason"}</dt><dd>${reason(entry) ?? entry.api ?? "–"}</dd></div>
+      <div><dt>Client</dt><dd>${tool(entry) || absent}</dd></div>
+      <div><dt>${entry.because === null ? "API" : "Reason"}</dt><dd>${reason(entry) ?? entry.api ?? absent}</dd></div>
       <div><dt>${hasSeveral ? "Offsets" : "Offset"}</dt><dd>${began.offset}${hasSeveral && `–${end - 1}`}</dd></div>
       <div><dt>Epoch</dt><dd>${entry.epoch}</dd></div>
     </dl>

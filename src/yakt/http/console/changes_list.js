@@ -2,13 +2,15 @@
 
 import { link } from "./address.js";
 import { exactly, number, setting, tool, when, who } from "./format.js";
-import { Answer, BrokerLink, TopicLink } from "./parts.js";
+import { Answer, BrokerLink, None, TopicLink } from "./parts.js";
 import { html, useRead } from "./request.js";
 import { UndoRequest } from "./undo.js";
-import { useState } from "./vendor/hooks.js";
+import { useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
 
 /** So many things that one request did are shown at first. */
 const FEW = 3;
+/** About so many entries fit into a window. They get their old values first. */
+const NEWEST_ENTRIES = 25;
 /** What the node says where the log has no reason for a change of the controller. */
 const NO_REASON = "periodic task of the controller";
 
@@ -68,8 +70,7 @@ const hasOldValues = (change) => isSetting(change) || ["partition.move", "quorum
 export const canBeUndone = (change) => hasValues(change) || /^(acl|credential)\./.test(change.action);
 
 /**
- * Reads a part of the audit trail, with one entry for each event. Old values take longer, so they are added when they are
- * there. They never change, so they are requested once.
+ * Reads a part of the audit trail, with one entry for each event. Old values take longer, so they are added when they are there.
  * @param {URLSearchParams | null} query  null: nothing is read
  */
 export function useAudit(query) {
@@ -77,28 +78,52 @@ export function useAudit(query) {
   const isFinal = /^\d+$/.test(query?.get("to") ?? "") && /^\d*$/.test(query?.get("from") ?? "");
   const plain = useRead(query && `/v1/audit?fold=true&${query}`, { isFinal });
   const entries = /** @type {Entry[]} */ (plain.data?.entries ?? []);
-  const offsets = entries.filter((entry) => entry.changes.some(hasOldValues)).map((entry) => entry.offset);
-  const range = { from: String(Math.min(...offsets)), to: String(Math.max(...offsets) + 1) };
-  const withValues = new URLSearchParams({
-    ...Object.fromEntries(query ?? []),
-    ...range,
-    fold: "true",
-    before: "true",
-  });
-  const full = useRead(offsets.length > 0 ? `/v1/audit?${withValues}` : null, { isFinal: true });
-  // The old values of an offset never change, so those of an earlier range are right, too.
-  const withOldValues = full.data ?? full.earlier;
-  if (plain.data === null || withOldValues === null) return plain;
+  const responses = useOldValues(query, entries);
+  if (plain.data === null || responses.length === 0) return plain;
   const id = (/** @type {Entry} */ entry) => `${entry.offset} ${entry.changes.map((it) => it.key)}`;
   /** @type {Map<string, Entry>} */
-  const known = new Map(withOldValues.entries.map((/** @type {Entry} */ entry) => [id(entry), entry]));
-  const warnings = new Set([plain.data, full.data].flatMap((it) => it?.query_warnings ?? []));
+  const known = new Map(responses.flatMap((it) => it.entries).map((entry) => [id(entry), entry]));
+  const warnings = new Set([plain.data, ...responses].flatMap((it) => it.query_warnings ?? []));
   const data = {
     ...plain.data,
     entries: entries.map((entry) => known.get(id(entry)) ?? entry),
     query_warnings: [...warnings],
   };
   return { ...plain, data };
+}
+
+/**
+ * The responses that have these entries with their old values. These never change, so each is requested once. The node works
+ * from the oldest entry of a request on, and has a time limit, so the newest entries get a request of their own.
+ * @param {URLSearchParams | null} query
+ * @param {Entry[]} entries  the newest first
+ */
+function useOldValues(query, entries) {
+  /** @type {{ filters: string, parts: { from: number, to: number, response: any }[] }} */
+  const empty = { filters: String(query), parts: [] };
+  const state = useRef(empty);
+  if (state.current.filters !== empty.filters) state.current = empty;
+  const { parts } = state.current;
+  const isAsked = (/** @type {number} */ offset) => parts.some(({ from, to }) => from <= offset && offset < to);
+  const offsets = entries.filter((it) => it.changes.some(hasOldValues)).map((it) => it.offset);
+  const missing = offsets.filter((it) => !isAsked(it)).slice(0, parts.length === 0 ? NEWEST_ENTRIES : undefined);
+  if (missing.length > 0 && parts.every((it) => it.response !== null)) {
+    // A screen can stay open for weeks.
+    const isShown = (/** @type {{ to: number }} */ part) => part.to > Math.min(...offsets);
+    const part = { from: Math.min(...missing), to: Math.max(...missing) + 1, response: null };
+    parts.splice(0, parts.length, ...parts.filter(isShown), part);
+  }
+  const part = parts.at(-1);
+  const range = { from: String(part?.from), to: String(part?.to), fold: "true", before: "true" };
+  const route = `/v1/audit?${new URLSearchParams({ ...Object.fromEntries(query ?? []), ...range })}`;
+  const { data } = useRead(part === undefined ? null : route, { isFinal: true });
+  const [, render] = useState({});
+  useLayoutEffect(() => {
+    if (part === undefined || data === null) return;
+    part.response = data;
+    render({});
+  }, [data]);
+  return parts.flatMap((it) => it.response ?? []);
 }
 
 /**
@@ -192,16 +217,25 @@ function Sentence({ change }) {
   }
   const id = action.startsWith("broker.") ? key : null;
   const part = topic ?? id;
-  // An ACL may be for a prefix, which is not a topic, and the name may stand in the principal, too.
-  const marker = action.startsWith("acl.") ? " on topic " : "";
-  const cut =
-    part === null || part === "*"
-      ? -1
-      : text.indexOf(marker + part) + (text.includes(marker + part) ? marker.length : 0);
-  if (part === null || cut < 0) return text;
+  if (part === null || part === "*") return text;
+  const cut = findName(text, action, part);
+  if (cut < 0) return text;
   const behind = cut + part.length;
   const target = topic === null ? html`<${BrokerLink} id=${part} />` : html`<${TopicLink} name=${part} />`;
   return html`${text.slice(0, cut)}${target}${text.slice(behind)}`;
+}
+
+/**
+ * Where the text of a change names its topic or broker; -1: nowhere. The name can also be a word of the text, or a part of one.
+ * @param {string} text
+ * @param {string} action
+ * @param {string} name
+ */
+function findName(text, action, name) {
+  // An ACL may be for a prefix, which is not a topic.
+  const before = action.startsWith("acl.") ? " on topic " : action.startsWith("topic.") ? " " : "(^| )";
+  const escaped = name.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
+  return text.search(new RegExp(`(?<=${before})${escaped}(?!\\w)`));
 }
 
 /** @param {{ change: Change }} props */
@@ -246,12 +280,11 @@ export function RecentChanges({ query, limit, none }) {
  * @param {{ read: import("./request.js").Read, query: Record<string, string>, none: string }} props
  */
 export function ListedChanges({ read, query, none }) {
-  if (read.problem?.status === 403) return html`<p class="none">${read.problem.text}</p>`;
   return html`
     <${Answer} read=${read}>${(/** @type {any} */ { entries, next }) => html`
       ${
         entries.length === 0
-          ? html`<p class="none">${next === null ? none : "No matching changes in the newest part of the log."}</p>`
+          ? html`<${None}>${next === null ? none : "No matching changes in the newest part of the log."}<//>`
           : html`<${Changes} entries=${entries} filters=${new URLSearchParams(query)} />`
       }
       ${next !== null && html`<p><a href=${link("changes", "", exact(query))}>All changes</a></p>`}`}<//>`;

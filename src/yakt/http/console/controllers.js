@@ -20,7 +20,7 @@ function state(it, quorum) {
   if (it.end_offset === null) {
     return quorum.is_complete
       ? ["bad", "down, or cannot be reached by the active controller"]
-      : ["muted", "not known to this node"];
+      : ["muted", "may be down: its state is unknown without an active controller"];
   }
   if (it.silent_ms !== null && it.silent_ms > BEHIND_AFTER_MS)
     return ["bad", `down: silent for ${roughly(it.silent_ms)}`];

@@ -1,6 +1,6 @@
 // Deleted topics: who deleted them, how long their records can be saved, and how to bring them back.
 
-import { go, link } from "./address.js";
+import { go, iso, link } from "./address.js";
 import { exactly, many, number, roughly, tool, when, who } from "./format.js";
 import { Answer, BrokerLink, Command, quoted, State, Table, TopicLink } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
@@ -30,7 +30,7 @@ export function Gone({ name, history }) {
   const deletion = useRead(isPattern ? null : `/v1/audit?${query}`);
   const missing = html`<p class="band" role="alert">Topic <code>${name}</code> ${at === null ? "does not exist" : `did not exist at ${when(at)}`}.${" "}
     <a href=${link("topics")}>All topics</a></p>`;
-  if (isPattern || deletion.problem?.status === 403) return missing;
+  if (isPattern) return missing;
   return html`
     <${Answer} read=${deletion}>${(/** @type {{ entries: Entry[] }} */ { entries: [entry] }) =>
       entry === undefined
@@ -69,7 +69,7 @@ function BringBack({ name, offset, time }) {
       command=${`yakt strays -c server.properties --topic ${quoted(name)}`} />
     <${Command} about="Restore it without records, with its topic id and settings"
       command=${`yakt restore -c controller.properties --topic ${quoted(name)} --empty --yes`} />
-    ${partitions.length > 0 && html`<${Command} about="Create it again with the same partitions and settings" command=${create} />`}`;
+    ${partitions.length > 0 && !before.hidden && html`<${Command} about="Create it again with the same partitions and settings" command=${create} />`}`;
 }
 
 /**
@@ -191,18 +191,22 @@ export function RecentDeletions() {
   const { delayMs } = useDeleteDelay(brokers === undefined ? null : `/v1/brokers/${broker}/configs`);
   const now = useClockUntil((entries[0]?.time ?? 0) + delayMs);
   const recent = entries.filter((entry) => entry.time + delayMs > now);
-  const [newest, oldest] = [recent[0], recent.at(-1)];
-  if (newest === undefined || oldest === undefined) return null;
+  const isPart = recent.length > 0 && recent.length === entries.length && data.next !== null;
+  const first = useRead(
+    isPart ? `/v1/audit?action=topic.delete&order=asc&limit=1&from=${iso(now - (now % 1000) - delayMs)}` : null,
+  );
+  const [newest] = recent;
+  const oldest = isPart ? (first.data ?? first.earlier)?.entries[0] : recent.at(-1);
+  if (newest === undefined) return null;
   const names = [...new Set(recent.flatMap((entry) => entry.changes.map((change) => change.key)))];
   const count = recent.reduce((sum, entry) => sum + entry.more, names.length);
-  const left = roughly(oldest.time + delayMs - now);
+  const left = oldest === undefined ? "…" : roughly(oldest.time + delayMs - now);
   const [name = ""] = names;
   if (count === 1) {
     return html`<p class="band attention">Topic <${TopicLink} name=${name} /> was deleted at ${when(newest.time)} by ${who(newest)}.${" "}
       <a href=${link("topics", name)}>Its records can be saved</a> for ${left}.</p>`;
   }
   const shown = names.slice(0, NAMES_MAX);
-  const isPart = recent.length === entries.length && data.next !== null;
   return html`<p class="band attention">${isPart && "At least "}${many(count, "topic")} were deleted, the last at ${when(newest.time)} by ${who(newest)}:${" "}
     ${shown.map((it, nth) => html`${nth > 0 && ", "}<${TopicLink} name=${it} />`)}
     ${count > shown.length && html` <a href=${link("changes", "", { action: "topic.delete" })}>and ${number(count - shown.length)} more</a>`}.${" "}

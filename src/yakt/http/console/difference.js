@@ -4,7 +4,7 @@ import { go, iso, link } from "./address.js";
 import { ChangeText, canBeUndone } from "./changes_list.js";
 import { exactly, many } from "./format.js";
 import { Pages, useCursor } from "./paging.js";
-import { Answer, Chips } from "./parts.js";
+import { Answer, Chips, None } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 import { TimeField } from "./time_field.js";
 import { Undo } from "./undo.js";
@@ -27,18 +27,27 @@ const ALL =
   "topic,partition.add,partition.remove,partition.move,config,quota,acl,credential,token,feature,broker,controller,quorum";
 
 export function Difference() {
-  const { at, mark } = useAddress();
-  const [from = null, to = null] =
-    mark === null ? [at] : [mark, at].toSorted((a, b) => (a ?? Infinity) - (b ?? Infinity));
+  const { at, mark, query } = useAddress();
+  // A single moment is the start, unless it was typed as the end.
+  const moments = mark !== null ? [mark, at] : query.get("only") === "to" ? [null, at] : [at, null];
+  const isReversed = mark !== null && at !== null && at < mark;
+  const [from = null, to = null] = isReversed ? moments.toReversed() : moments;
+  const choose = (/** @type {number | null} */ start, /** @type {number | null} */ end) => {
+    if (start !== null && end !== null && end < start) throw new Error("From must not be later than To.");
+    const filters = new URLSearchParams(query);
+    if (start === null && end !== null) filters.set("only", "to");
+    else filters.delete("only");
+    go({ mark: start, at: end, query: filters });
+  };
   return html`
     <h1>Difference</h1>
     <form class="filters" onSubmit=${(/** @type {Event} */ event) => event.preventDefault()}>
-      <label class="field">From <${TimeField} value=${from} set=${(/** @type {number | null} */ ms) => go({ mark: ms, at: to })} /></label>
-      <label class="field">To (empty: now) <${TimeField} value=${to} set=${(/** @type {number | null} */ ms) => go({ mark: from, at: ms })} /></label>
+      <label class="field">From <${TimeField} value=${from} set=${(/** @type {number | null} */ ms) => choose(ms, to)} /></label>
+      <label class="field">To (empty: now) <${TimeField} value=${to} set=${(/** @type {number | null} */ ms) => choose(from, ms)} /></label>
     </form>
     ${
       from === null
-        ? html`<p class="none">Choose a moment here, or in the bar above: this screen shows the differences from then to now.</p>`
+        ? html`<p class="none">${to === null ? "Choose a moment here, or in the bar above: this screen shows the differences from then to now." : "Type the earlier moment into From."}</p>`
         : from === to
           ? html`<p class="none">Both moments are the same. Choose another one here, or in the bar above.</p>`
           : html`<${Between} from=${from} to=${to} />`
@@ -69,7 +78,7 @@ function Between({ from, to }) {
       <a href=${link("changes", "", { from: start, ...(end && { to: end }) })}>changes</a>.</p>
     ${outageCount !== 0 && html`<${Differences} ...${outages} what="outage" />`}
     <${Differences} ...${others} none=${leaderCount === 0 ? "No differences." : "No other differences."} />
-    ${mayBeUndone && html`<${Undo} about="How to return settings, ACLs, quotas and users to the earlier moment" options=${`--at ${data.from.offset}`}>The plan also undoes all later changes, whoever made them.<//>`}
+    ${mayBeUndone && html`<${Undo} about="How to undo these changes of settings and access" options=${`--at ${data.from.offset}`}>The plan also undoes all later changes, whoever made them.<//>`}
     ${
       leaderCount !== outageCount &&
       html`<details class="command"><summary>${many(leaderCount ?? 0, "topic")} with another partition leader, or with none</summary>
@@ -124,7 +133,7 @@ export function Differences({
   return html`
     <${Answer} read=${read}>${(/** @type {any} */ it) => html`
       ${isLaterPage && endsNow && html`<p class="band">This page compares with the state at ${exactly(it.to.time)}. Only the first page follows later changes.</p>`}
-      <${Pages} page=${pageOf(it)} what=${what} list=${list} none=${html`<p class="none">${none}</p>`}>
+      <${Pages} page=${pageOf(it)} what=${what} list=${list} none=${html`<${None}>${none}<//>`}>
         <ul class="differences">${outagesFirst(it.changes).map(
           (change) => html`
           <li key=${`${change.action} ${change.key} ${change.text}`} class=${isOutage(change) ? "outage" : sign(change.action)}><${ChangeText} change=${change} />${isPartlyOffline(change) && "; some are offline"}</li>`,

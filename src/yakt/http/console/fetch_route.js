@@ -1,7 +1,7 @@
 // One request to the node. If no leader confirms the node's state, that state is read all the same, and marked.
 
-import { routeUrl } from "./address.js";
 import { live, requestUpdate } from "./live.js";
+import { errorText, NO_ANSWER, send } from "./login.js";
 
 /** Longer than the node's wait for its leader and for the sizes of brokers together. */
 const REQUEST_TIMEOUT_MS = 30_000;
@@ -10,10 +10,12 @@ const CONFIRM_AGAIN_AFTER_MS = 2000;
 const WITHOUT_LEADER = /^\/v1\/(health|quorum|time)(\?|$)/;
 /** The option for the node's own state. The node's error names it if the leader is what it lacks. */
 export const UNCONFIRMED_OPTION = "consistent=false";
+/** How the node names a missing ACL (`missing_acl_error` in `required_acls.rs`). */
+const MISSING_ACL = / the operation (\w+ on .+?), or /;
 
 /**
- * Why there is no answer. A status of 0: the node was not reached.
- * @typedef {{ status: number, text: string }} Problem
+ * Why there is no answer. A status of 0: the node was not reached. permission: the ACL that the user lacks.
+ * @typedef {{ status: number, text: string, permission?: string }} Problem
  */
 
 export class RequestError extends Error {
@@ -78,14 +80,24 @@ async function awaitLeader() {
  */
 async function fetchJson(path, signal) {
   const signals = [AbortSignal.timeout(REQUEST_TIMEOUT_MS), ...(signal ? [signal] : [])];
-  const options = { headers: { accept: "application/json" }, signal: AbortSignal.any(signals) };
-  const response = await fetch(routeUrl(path), options).catch(() => null);
-  if (response === null) throw new RequestError({ status: 0, text: "This node does not answer." });
-  const body = await response.json().catch(() => null);
+  return await fetchBody(path, "application/json", (response) => response.json(), AbortSignal.any(signals));
+}
+
+/**
+ * @template T
+ * @param {string} path
+ * @param {string} accept
+ * @param {(response: Response) => Promise<T>} read
+ * @param {AbortSignal} [signal]
+ */
+export async function fetchBody(path, accept, read, signal) {
+  const response = await send(path, accept, signal).catch(() => null);
+  if (response === null) throw new RequestError({ status: 0, text: NO_ANSWER });
   if (!response.ok) {
-    const text = body?.error ?? `The request has failed with ${response.status} ${response.statusText}.`;
-    throw new RequestError({ status: response.status, text });
+    const text = await errorText(response);
+    throw new RequestError({ status: response.status, text, permission: MISSING_ACL.exec(text)?.[1] });
   }
-  if (body === null) throw new RequestError({ status: 0, text: "The answer of this node is incomplete." });
-  return body;
+  return await read(response).catch(() => {
+    throw new RequestError({ status: 0, text: "The answer of this node is incomplete." });
+  });
 }

@@ -1,5 +1,7 @@
 // How numbers, times, sizes and settings are written.
 
+import { areAuthorsHidden } from "./hidden.js";
+
 // Without `Intl`: its first use takes a browser longer than the rest of the first screen.
 const MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 
@@ -150,7 +152,7 @@ export function who(entry) {
   if (entry.because !== null) return "controller";
   if (NODE_APIS.test(entry.api ?? "")) return `broker ${entry.client_id ?? ""}`;
   if (entry.api === "ControllerRegistration") return `controller ${entry.client_id ?? ""}`;
-  return entry.principal ?? "unknown";
+  return entry.principal ?? (areAuthorsHidden() ? "a hidden author" : "unknown");
 }
 
 /**

@@ -3,12 +3,12 @@
 // It is read with `fetch`, because an `EventSource` hides the heartbeats, and so cannot tell a quiet cluster from a node that
 // hangs. Every screen is read again after a new connection, so the stream needs no cursor.
 
-import { routeUrl } from "./address.js";
+import { checkLogin, login, logOut, send } from "./login.js";
 import { observable } from "./observable.js";
 
 /**
  * @typedef {object} Live
- * @property {"off" | "on" | "forbidden" | "logged out" | "lost"} state  forbidden, logged out: the node refuses the stream,
+ * @property {"off" | "on" | "forbidden" | "lost"} state  forbidden: the node refuses the stream,
  *   so screens are read in intervals; lost: the node does not answer
  * @property {number} commits  grows when screens must be read again, at most once a second
  * @property {number} since  when the connection was lost, milliseconds since 1970
@@ -48,6 +48,7 @@ function setConnected(changes) {
   clearTimeout(lossTimer);
   lossTimer = 0;
   live.update(changes);
+  if (login.now.user === null) checkLogin();
   requestUpdate();
 }
 
@@ -86,9 +87,14 @@ async function readStream(hidden) {
   try {
     noteContact();
     const signal = AbortSignal.any([hidden, silence.signal]);
-    const response = await fetch(routeUrl(STREAM_ROUTE), { headers: { accept: "text/event-stream" }, signal });
-    if (response.status === 401 || response.status === 403) {
-      setConnected({ state: response.status === 401 ? "logged out" : "forbidden", quorum: null });
+    const response = await send(STREAM_ROUTE, "text/event-stream", signal);
+    if (response.status === 401) {
+      // The node refuses the stream only to a user who sees nothing at all.
+      if (login.now.phase === "admitted") logOut("The ACLs allow nothing without a login.");
+      return POLL_EVERY_MS;
+    }
+    if (response.status === 403) {
+      setConnected({ state: "forbidden", quorum: null });
       return POLL_EVERY_MS;
     }
     const reader = response.ok ? response.body?.pipeThrough(new TextDecoderStream()).getReader() : undefined;
@@ -128,10 +134,15 @@ async function followWhileVisible() {
   }
 }
 
+/** Returns the function that ends the stream. */
 export function followChanges() {
-  document.addEventListener("visibilitychange", () => {
-    followWhileVisible();
-    if (!document.hidden) live.update({ commits: live.now.commits + 1 });
-  });
+  document.addEventListener("visibilitychange", followWhileVisible);
   followWhileVisible();
+  return () => {
+    document.removeEventListener("visibilitychange", followWhileVisible);
+    visibility.abort();
+    clearTimeout(lossTimer);
+    lossTimer = 0;
+    live.update({ state: "off", quorum: null });
+  };
 }

@@ -6,19 +6,23 @@ import { Broker, Brokers } from "./brokers.js";
 import { AllChanges, OneChange } from "./changes.js";
 import { Controllers } from "./controllers.js";
 import { Difference } from "./difference.js";
+import { keepFocus } from "./focus.js";
 import { exactly } from "./format.js";
+import { hidden } from "./hidden.js";
 import { Icon, Logo } from "./icons.js";
 import { followChanges } from "./live.js";
+import { checkLogin, login } from "./login.js";
+import { CurrentUser, LoginPage } from "./login_page.js";
 import { Moves } from "./moves.js";
 import { HealthState, Overview, useIsHealthKnown } from "./overview.js";
 import { Partitions } from "./partitions.js";
 import { Plan } from "./plan.js";
 import { Policy } from "./policy.js";
-import { html, useAddress, useLive, useNotice, useRead } from "./request.js";
+import { html, useAddress, useLive, useNotice, useObservable, useRead } from "./request.js";
 import { step, TimeBar, toggleMark, useFirstChange } from "./time_bar.js";
 import { Topic } from "./topic.js";
 import { Topics } from "./topics.js";
-import { useEffect, useRef, useState } from "./vendor/hooks.js";
+import { useEffect, useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
 import { render } from "./vendor/preact.js";
 
 /** Screen by its place in the address, with the key that follows `g`. */
@@ -35,17 +39,26 @@ const SCREENS = /** @type {const} */ ([
   ["difference", "Difference", "d"],
 ]);
 
+function Console() {
+  const { phase } = useObservable(login);
+  return phase === "admitted" ? html`<${Page} />` : phase === "asking" && html`<${LoginPage} />`;
+}
+
 function Page() {
   const { screen, name, at } = useAddress();
   const [showsKeys, showKeys] = useState(false);
-  const read = useRead("/v1/cluster");
+  const isOfHeader = screen !== "";
+  const read = useRead("/v1/cluster", { isOfHeader });
   // During an outage the node scans all partitions for this, so only the overview asks after each commit.
-  const health = useRead(at === null ? "/v1/health" : null, { isFinal: screen !== "" });
+  const health = useRead(at === null ? "/v1/health" : null, { isFinal: isOfHeader, isOfHeader });
+  // The whole screen is rendered again when they change, because many of its texts depend on them.
+  const { parts: hiddenParts } = useObservable(hidden);
   const cluster = read.data;
   // The name is the same at every moment.
   const { name: clusterName, cluster_id: clusterId } = cluster ?? read.earlier ?? {};
   const first = useFirstChange();
   const shown = useRef(`${screen} ${name}`);
+  useLayoutEffect(followChanges, []);
   useEffect(() => listenToKeys(() => showKeys((shows) => !shows)), []);
   useEffect(() => {
     // Readers of the screen hear the new one, not the link that led there.
@@ -66,13 +79,31 @@ function Page() {
         <a key=${path} href=${link(path)} aria-current=${path === screen ? "page" : null} title=${`g ${key}`}><${Icon} name=${label} />${label}</a>`,
       )}</nav>
       <${Status} health=${health} cluster=${cluster} />
+      <${CurrentUser} />
     </header>
     <${TimeBar} first=${first} />
     <main id="main" tabindex="-1">
       <${Notice} />
       ${showsKeys && html`<${Keys} />`}
       <div><${Beginning} first=${first}><${Screen} cluster=${read} health=${health} /><//></div>
+      ${hiddenParts.length > 0 && html`<${HiddenNote} parts=${hiddenParts} />`}
     </main>`;
+}
+
+/**
+ * Names what the screen leaves out, by missing ACL. It stays in view at the bottom, where it moves no control when it changes.
+ * @param {{ parts: import("./hidden.js").HiddenPart[] }} props
+ */
+function HiddenNote({ parts }) {
+  const groups = [...Map.groupBy(parts, (it) => it.permission)].toSorted(([a], [b]) => (a < b ? -1 : 1));
+  return html`
+    <details class="hidden-note band attention" open>
+      <summary>This screen hides what your ACLs do not allow, if there is any.</summary>
+      <ul>${groups.map(
+        ([permission, group]) => html`
+        <li key=${permission}>You need <b>${permission}</b> to see: ${[...new Set(group.map((it) => it.name))].toSorted().join(", ")}.</li>`,
+      )}</ul>
+    </details>`;
 }
 
 /** Says why the screen is not current, and stays in view. */
@@ -90,7 +121,7 @@ function Screen({ cluster, health }) {
     case "":
       return html`<${Overview} cluster=${cluster} health=${health} />`;
     case "topics":
-      return name === "" ? html`<${Topics} />` : html`<${Topic} key=${name} name=${name} />`;
+      return name === "" ? html`<${Topics} cluster=${cluster.data} />` : html`<${Topic} key=${name} name=${name} />`;
     case "partitions":
       return html`<${Partitions} cluster=${cluster.data} />`;
     case "brokers":
@@ -138,8 +169,6 @@ function Status({ health, cluster }) {
     notice !== null && html`<span class="state ${notice.isOutdated ? "bad" : "attention"}">${notice.label}</span>`;
   if (state === "lost") return html`<p class="status" role="status">${label}</p>`;
   if (state === "off") return html`<p class="status" role="status">connecting …</p>`;
-  if (state === "logged out")
-    return html`<p class="status" role="status"><span class="state bad">not logged in</span></p>`;
   // The stream names the controllers only to a user who may describe the cluster.
   if (quorum?.node === undefined) return html`<p class="status" role="status">${label || "connected"}</p>`;
   const isLed = quorum.leader !== null;
@@ -203,5 +232,6 @@ function listenToKeys(help) {
 }
 
 followAddress();
-render(html`<${Page} />`, document.body);
-followChanges();
+keepFocus();
+render(html`<${Console} />`, document.body);
+checkLogin();

@@ -42,7 +42,8 @@ export function Maintenance({ broker, brokers }) {
     ${
       broker.demoted
         ? html`<${Command} about="How to end the demotion" command=${`${command} --cancel`} />`
-        : html`<${Command} about="How to move its leaders before a stop" command=${`${command} --if-can-stop --wait 10m`} />`
+        : check.data?.can_stop !== false &&
+          html`<${Command} about="How to move its leaders before a stop" command=${`${command} --if-can-stop --wait 10m`} />`
     }`;
 }
 

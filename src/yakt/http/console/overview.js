@@ -7,6 +7,7 @@ import { hostAndPort, many, number } from "./format.js";
 import { Icon } from "./icons.js";
 import { Answer, BrokerLink, State, TopicLink } from "./parts.js";
 import { html, useAddress, useLive, useRead } from "./request.js";
+import { FirstTopic } from "./topics.js";
 
 /** @param {{ cluster: import("./request.js").Read, health: import("./request.js").Read }} props */
 export function Overview({ cluster, health }) {
@@ -23,6 +24,7 @@ export function Overview({ cluster, health }) {
     <${Answer} read=${cluster}>${(/** @type {any} */ it) => html`
       <${Figures} cluster=${it} voters=${voters?.length} problems=${health.data?.problems ?? []} />
       ${it.brokers === 0 && it.controller !== null && at === null && html`<${FirstBroker} cluster=${it.cluster_id} voters=${voters ?? []} />`}
+      ${it.live_brokers > 0 && it.topics === 0 && at === null && html`<${FirstTopic} cluster=${it} />`}
     `}<//>
     ${it?.observer && at === null && html`<${Observer} report=${it.observer} />`}
     <h2>Recent changes</h2>

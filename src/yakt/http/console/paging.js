@@ -3,17 +3,19 @@
 // A page begins at a cursor, which stands in the address, and never at a row number. So no row is skipped or repeated when
 // other rows come and go. The node makes the cursors of its lists, and `PagedTable` those of a list that the page has as a whole.
 
-import { asOf, cursorKey, pageTrail, routeUrl, turnPage } from "./address.js";
-import { UNCONFIRMED_OPTION } from "./fetch_route.js";
+import { asOf, cursorKey, pageTrail, turnPage } from "./address.js";
+import { fetchBody, UNCONFIRMED_OPTION } from "./fetch_route.js";
 import { many, number } from "./format.js";
 import { Table } from "./parts.js";
 import { html, useAddress, useLive } from "./request.js";
-import { useRef } from "./vendor/hooks.js";
+import { useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
 
 /** So many rows of a long list are on a page. */
 export const PAGE_ROWS = 100;
 /** The same for a list above other sections. */
 export const SECTION_ROWS = 25;
+/** The browser has so long to begin saving a file. */
+const SAVE_WITHIN_MS = 60_000;
 
 /**
  * The cursor of the page that the address names; empty: the first page.
@@ -36,6 +38,7 @@ export function usePageRoute(route, size, list) {
  * @typedef {object} Page
  * @property {number} count  the rows on it
  * @property {string | null} next  the cursor of the next page
+ * @property {SortValue[]} [keys]  of the rows, for a list from which rows can be deleted
  * @property {number} [total]  the rows on all pages
  * @property {number} [more]  the rows on later pages, where the total is unknown
  */
@@ -58,7 +61,10 @@ export function countText({ count, total, more }, what) {
 export function Pages({ page, what, none, list = "", csv, note, children }) {
   const cursor = useCursor(list);
   const top = useRef(/** @type {HTMLElement | null} */ (null));
-  const isPaged = cursor !== "" || page.next !== null;
+  // While a page is loading, `page` is still another one.
+  const isLoading = () => Boolean(top.current?.closest(".old"));
+  const next = useUnreadCursor(page, isLoading);
+  const isPaged = cursor !== "" || next !== null;
   if (!isPaged && page.count === 0) return none;
   const trail = pageTrail(list);
   const place = trail[0] === "" ? `Page ${number(trail.length)}` : "A later page";
@@ -67,42 +73,70 @@ export function Pages({ page, what, none, list = "", csv, note, children }) {
   const turns = [
     ["First", cursor === "" ? null : [""]],
     ["Previous", trail.length < 2 ? null : trail.slice(0, -1)],
-    ["Next", page.next === null ? null : [...trail, page.next]],
+    ["Next", next === null ? null : [...trail, next]],
   ];
   // `disabled` would take the focus from the button that has led to the last page.
   const buttons = () =>
-    turns.map(([label, newTrail], nth) => {
+    isPaged &&
+    html`<span class="turns">${turns.map(([label, newTrail], nth) => {
       const turn = () => {
-        // While a page is loading, `next` is still that of another one.
-        if (newTrail === null || (label === "Next" && top.current?.closest(".old"))) return;
+        if (newTrail === null || (label === "Next" && isLoading())) return;
         turnPage(list, newTrail);
         top.current?.querySelectorAll("button")[nth]?.focus();
       };
       return html`<button type="button" key=${label} aria-disabled=${newTrail === null} onClick=${turn}>${label}</button>`;
-    });
-  const empty =
-    page.next === null ? "This page has no rows." : "Nothing matches in this part. The next page searches on.";
+    })}</span>`;
+  const empty = next === null ? "This page has no rows." : "Nothing matches in this part. The next page searches on.";
+  // The buttons come before the text, whose length changes with the page.
   return html`
-    ${isPaged && html`<p class="pages" ref=${top}><span>${text}</span><span class="turns">${buttons()}</span></p>`}
+    <p class="pages" ref=${top}>${buttons()}<span>${text}</span>${csv !== undefined && html`<${Csv} route=${csv} />`}</p>
     ${page.count === 0 ? html`<p class="none">${empty}</p>` : children}
-    <p class="pages">
-      <span>${text}</span>
-      ${isPaged && html`<span class="turns">${buttons()}</span>`}
-      ${note}
-      ${csv !== undefined && html`<${Csv} route=${csv} />`}
-    </p>`;
+    ${(isPaged || note) && html`<p class="pages">${buttons()}${isPaged && html`<span>${text}</span>`}${note}</p>`}`;
 }
 
 /**
- * All pages of a list as a file, for the moment that the page shows.
+ * The cursor of the first row that the user has not had on this page. When rows are deleted, later ones move up to the end of
+ * the page unnoticed, so the next page still begins with them.
+ * @param {Page} page
+ * @param {() => boolean} isLoading
+ */
+function useUnreadCursor({ keys = [], next }, isLoading) {
+  const first = useRef(/** @type {{ href: string, keys: Set<SortValue>, next: string } | null} */ (null));
+  const known = first.current?.href === location.href ? first.current : null;
+  const isKnown = (/** @type {SortValue} */ key) => known?.keys.has(key);
+  const haveRowsMovedUp = keys.some(isKnown) && !isKnown(keys.at(-1) ?? "");
+  useLayoutEffect(() => {
+    if (haveRowsMovedUp) return;
+    first.current = next === null || isLoading() ? null : { href: location.href, keys: new Set(keys), next };
+  }, [keys]);
+  return haveRowsMovedUp && known !== null ? known.next : next;
+}
+
+/**
+ * All pages of a list as a file, for the moment that the page shows. A link would lack the credentials.
  * @param {{ route: string }} props
  */
 function Csv({ route }) {
   const { lacksLeader } = useLive();
+  const [{ isLoading, failure }, setState] = useState({ isLoading: false, failure: "" });
   const [path = "", query = ""] = asOf(route, useAddress().at).split("?");
   const options = [query, "format=csv", lacksLeader && UNCONFIRMED_OPTION].filter(Boolean).join("&");
   const name = `${path.split("/")[2]}${lacksLeader ? "-unconfirmed" : ""}.csv`;
-  return html`<a class="csv" href=${routeUrl(`${path}?${options}`)} download=${name}>Download as CSV${lacksLeader && " (not confirmed)"}</a>`;
+  const download = async () => {
+    if (isLoading) return;
+    setState({ isLoading: true, failure: "" });
+    try {
+      const href = URL.createObjectURL(await fetchBody(`${path}?${options}`, "text/csv", (it) => it.blob()));
+      Object.assign(document.createElement("a"), { href, download: name }).click();
+      setTimeout(() => URL.revokeObjectURL(href), SAVE_WITHIN_MS);
+      setState({ isLoading: false, failure: "" });
+    } catch (error) {
+      setState({ isLoading: false, failure: `No file was saved. ${/** @type {Error} */ (error).message}` });
+    }
+  };
+  return html`
+    <button type="button" class="csv more" aria-disabled=${isLoading} onClick=${download}>Download as CSV${lacksLeader && " (not confirmed)"}</button>
+    ${failure && html`<span class="band bad" role="alert">${failure}</span>`}`;
 }
 
 /** @typedef {number | string} SortValue */
@@ -153,7 +187,12 @@ export function PagedTable({ label, columns, rows, keyOf, order, size = PAGE_ROW
   }
   const shown = all.slice(first, first + size).map((it) => it.row);
   const next = all[first + size]?.position;
-  const page = { count: shown.length, next: next === undefined ? null : JSON.stringify(next), total: rows.length };
+  const page = {
+    count: shown.length,
+    keys: shown.map(keyOf),
+    next: next === undefined ? null : JSON.stringify(next),
+    total: rows.length,
+  };
   return html`
     <${Pages} page=${page} ...${pages}><${Table} label=${label} columns=${columns} rows=${shown} keyOf=${keyOf} /><//>`;
 }

@@ -2,7 +2,7 @@
 
 import { ConditionChips, PartitionState } from "./conditions.js";
 import { PAGE_ROWS, Pages, SECTION_ROWS, usePageRoute } from "./paging.js";
-import { Answer, BrokerLink, Chips, Field, Table, TopicLink, unbroken } from "./parts.js";
+import { Answer, BrokerLink, Chips, Field, None, Table, TopicLink, unbroken } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 import { sizeOrUnknown, useSizes } from "./sizes.js";
 
@@ -41,6 +41,9 @@ const columns = (down) => [
 /** @type {import("./parts.js").Column} */
 const TOPIC_COLUMN = { label: "Topic", isTopic: true, cell: (it) => html`<${TopicLink} name=${it.topic} />` };
 
+/** @param {any} it */
+const keyOf = (it) => `${it.topic}-${it.partition}`;
+
 /**
  * The partitions that match, with the filters of the address.
  * @param {{ query: Record<string, string>, none: string, hasSizes?: boolean }} props
@@ -67,10 +70,9 @@ export function PartitionTable({ query, none, hasSizes = false }) {
   if (hasSizes) shown.push({ label: "Size", isNumber: true, cell: (it) => sizeOrUnknown(sizes, measured(it)?.bytes) });
   return html`
     <${Answer} read=${rows}>${(/** @type {any} */ it) => html`
-      <${Pages} page=${{ count: it.partitions.length, next: it.next, total: it.total }} what="partition"
-        csv=${`/v1/partitions?${asked}`} none=${html`<p class="none">${none}</p>`}>
-        <${Table} label="Partitions" columns=${"topic" in query ? shown : [TOPIC_COLUMN, ...shown]} rows=${it.partitions}
-          keyOf=${(/** @type {any} */ row) => `${row.topic}-${row.partition}`} />
+      <${Pages} page=${{ count: it.partitions.length, keys: it.partitions.map(keyOf), next: it.next, total: it.total }} what="partition"
+        csv=${`/v1/partitions?${asked}${hasSizes && sizes.problem === null ? "&sizes=true" : ""}`} none=${html`<${None}>${none}<//>`}>
+        <${Table} label="Partitions" columns=${"topic" in query ? shown : [TOPIC_COLUMN, ...shown]} rows=${it.partitions} keyOf=${keyOf} />
       <//>`}<//>`;
 }
 

@@ -4,6 +4,7 @@ import { filter, go, link, withoutCursors } from "./address.js";
 import { useColumnWidths } from "./column_widths.js";
 import { isTemporary } from "./fetch_route.js";
 import { number } from "./format.js";
+import { hidden } from "./hidden.js";
 import { html, useAddress } from "./request.js";
 import { useRef } from "./vendor/hooks.js";
 
@@ -23,6 +24,7 @@ export function Answer({ read, children }) {
   if (data === null) {
     if (problem === null) return html`<p class="wait">Loading …</p>`;
     if (isTemporary(problem)) return html`<p class="none">${problem.text}</p>`;
+    if (problem.permission !== undefined) return html`<${None} />`;
     const isLaterPage = withoutCursors(query).size < query.size;
     return html`<p class="band bad" role="alert">${problem.text}${isLaterPage && html` <button type="button" onClick=${() => filter({})}>First page</button>`}</p>`;
   }
@@ -31,10 +33,30 @@ export function Answer({ read, children }) {
   );
   return html`
     <div class=${read.data === null ? "old" : read.isOutdated ? "dimmed" : ""} aria-busy=${read.data === null}>
-      ${children(data)}
-      ${warnings.map((text) => html`<p class="note" key=${text}>${text}</p>`)}
+      ${warnings.map((text) => html`<p class="band" key=${text}>${text}</p>`)}
+      <div>${children(data)}</div>
     </div>`;
 }
+
+/**
+ * Says that a list is empty, unless the screen has hidden parts. Then it may only look so.
+ * @param {{ advice?: any, children?: any }} props  advice: follows in both cases
+ */
+export function None({ advice, children }) {
+  const isHidden = hidden.now.parts.length > 0;
+  return html`<div class="none ${isHidden ? "hidden-part" : ""}">${isHidden ? "Nothing here is visible to you." : children}${advice && html` ${advice}`}</div>`;
+}
+
+/**
+ * Why a search may have found nothing; false: its text is one word.
+ * @param {string | null} text
+ */
+export const searchAdvice = (text) =>
+  /\S\s+\S|\*/.test(text ?? "") &&
+  html`The search looks for <code>${text}</code> as one piece of text, not for separate words or a pattern.`;
+
+/** Stands in place of a value that the user may not see. */
+export const HiddenValue = () => html`<span class="assumed">hidden</span>`;
 
 /** @param {{ is: Level, children?: any }} props */
 export const State = ({ is, children }) => html`<span class="state ${is}">${children}</span>`;

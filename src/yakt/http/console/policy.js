@@ -3,7 +3,7 @@
 import { link } from "./address.js";
 import { number } from "./format.js";
 import { countText, Pages, SECTION_ROWS, usePageRoute } from "./paging.js";
-import { Answer, Command, State, Table, TopicLink } from "./parts.js";
+import { Answer, Command, None, State, Table, TopicLink } from "./parts.js";
 import { html, useRead } from "./request.js";
 
 /** @param {{ mode: string }} it */
@@ -54,10 +54,10 @@ export function Policy() {
       <h2>Rules</h2>
       ${
         it.rules.length === 0
-          ? html`<p class="none">There are no rules for topics.</p>`
+          ? html`<${None}>There are no rules for topics.<//>`
           : html`<${Table} label="Rules" columns=${RULE_COLUMNS} rows=${it.rules} keyOf=${(/** @type {any} */ rule) => rule.name} />`
       }
-      <${Command} about="How to change the rules" command=${"yakt policy --export > rules.properties\nyakt policy --file rules.properties"} />
+      <${Command} about="How to change the rules" command=${"yakt policy --export > rules.properties\nyakt policy --file rules.properties --yes"} />
       <${Pages} page=${{ count: it.violations.length + it.protected.length, next: it.next ?? null }} what=${null} none=${lists}>${lists}<//>
       <${Command} about="How to protect a topic" command="yakt policy --protect NAME" />`;
     }}<//>`;
@@ -73,10 +73,10 @@ function TopicLists({ report }) {
   return html`
     <h2>Violations</h2>
     ${report.violations.length > 0 && html`<${Table} label="Violations" columns=${VIOLATION_COLUMNS} rows=${report.violations} keyOf=${(/** @type {any} */ row) => row.message} />`}
-    ${report.violation_count === 0 ? html`<p class="none">No topic violates a rule.</p>` : count(report.violations, report.violation_count, "violation")}
+    ${report.violation_count === 0 ? html`<${None}>No topic violates a rule.<//>` : count(report.violations, report.violation_count, "violation")}
     <h2>Protected topics</h2>
     ${report.protected.length > 0 && html`<${Table} label="Protected topics" columns=${PROTECTED_COLUMNS} rows=${report.protected} keyOf=${(/** @type {any} */ row) => row.topic} />`}
-    ${report.protected_count === 0 ? html`<p class="none">No topic is protected against deletion.</p>` : count(report.protected, report.protected_count, "topic")}`;
+    ${report.protected_count === 0 ? html`<${None}>No topic is protected against deletion.<//>` : count(report.protected, report.protected_count, "topic")}`;
 }
 
 /**

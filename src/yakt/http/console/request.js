@@ -1,9 +1,11 @@
-// Templates, hooks, and the reads of screens. Every read reports to `freshness.js`.
+// Templates, hooks, and the reads of screens. Every read reports to `freshness.js` and `hidden.js`.
 
 import { address, asOf } from "./address.js";
 import { fetchRoute, isTemporary } from "./fetch_route.js";
 import { findNotice, freshness, reportStatus } from "./freshness.js";
+import { findHiddenParts, reportHidden } from "./hidden.js";
 import { live } from "./live.js";
+import { login } from "./login.js";
 import { useLayoutEffect, useRef, useState } from "./vendor/hooks.js";
 import htm from "./vendor/htm.js";
 import { h } from "./vendor/preact.js";
@@ -23,6 +25,8 @@ const OVERDUE_AFTER_MS = 5000;
 const ANSWERS_MAX = 30;
 /** @type {Map<string, { data: any, readAt: number }>} */
 const answers = new Map();
+// The next user must not see them.
+login.listen(({ phase }) => phase === "asking" && answers.clear());
 
 /**
  * What is known of a route.
@@ -41,6 +45,7 @@ const answers = new Map();
  * @property {number | null} readAt
  * @property {import("./fetch_route.js").Problem | null} problem
  * @property {boolean} isOverdue
+ * @property {boolean} isPaused  the tab has been hidden since the data was read, and so has not followed the changes
  * @property {boolean} isUnconfirmed
  */
 
@@ -54,18 +59,19 @@ function firstState(path, last) {
   const isSameRoute = last !== null && path !== null && last.path?.split("?")[0] === path.split("?")[0];
   const similar = isSameRoute ? { data: last.data ?? last.earlier, readAt: last.readAt } : { data: null, readAt: null };
   const { data: earlier, readAt } = answers.get(path ?? "") ?? similar;
-  return { path, data: null, earlier, readAt, problem: null, isOverdue: false, isUnconfirmed: false };
+  return { path, data: null, earlier, readAt, problem: null, isOverdue: false, isPaused: false, isUnconfirmed: false };
 }
 
 /**
  * Reads a route for the moment that the page shows; now, again after each commit. What was read stays while the next
  * answer is under way, and an answer that takes longer than the next commit is waited for. A failed request is repeated.
  * @param {string | null} route  null: nothing is asked
- * @param {{ isFinal?: boolean, endsNow?: boolean, pauseMs?: number }} [options]  isFinal: a commit is no reason to ask again;
- *   endsNow: it is one even while the page shows the past; pauseMs: the least time between two requests
+ * @param {{ isFinal?: boolean, endsNow?: boolean, pauseMs?: number, isOfHeader?: boolean }} [options]  isFinal: a commit is no
+ *   reason to ask again; endsNow: it is one even while the page shows the past; pauseMs: the least time between two requests;
+ *   isOfHeader: the screen lacks nothing if it is refused
  * @returns {Read}
  */
-export function useRead(route, { isFinal = false, endsNow = false, pauseMs = 0 } = {}) {
+export function useRead(route, { isFinal = false, endsNow = false, pauseMs = 0, isOfHeader = false } = {}) {
   const { at } = useAddress();
   const { commits } = useLive();
   const path = route === null ? null : asOf(route, at);
@@ -90,8 +96,14 @@ export function useRead(route, { isFinal = false, endsNow = false, pauseMs = 0 }
     if (canChange && commits !== seenCommits.current) renew.current();
     seenCommits.current = commits;
   }, [commits]);
-  const { data, earlier, problem, isOverdue, isUnconfirmed } = current;
-  return { data, earlier, problem, isUnconfirmed, isOutdated: data !== null && (problem !== null || isOverdue) };
+  const { data, earlier, problem, isOverdue, isPaused, isUnconfirmed } = current;
+  const hiddenParts = path === null || isOfHeader ? [] : findHiddenParts(path, data ?? earlier, problem);
+  useLayoutEffect(() => {
+    reportHidden(state, hiddenParts);
+    return () => reportHidden(state, []);
+  }, [JSON.stringify(hiddenParts)]);
+  const isOutdated = data !== null && (problem !== null || isOverdue || isPaused);
+  return { data, earlier, problem, isUnconfirmed, isOutdated };
 }
 
 /**
@@ -126,7 +138,7 @@ function startReader(state, { pauseMs, isPresent }, onChange) {
     }
     const changes = await readOnce(path, stopped.signal);
     clearTimeout(overdueTimer);
-    update({ ...changes, isOverdue: false });
+    update({ ...changes, isOverdue: false, isPaused: isPresent && document.hidden });
     if (pauseMs > 0) await new Promise((resume) => setTimeout(resume, pauseMs));
     isAsking = false;
     if (isTemporary(state.problem)) retryTimer = setTimeout(renewIfVisible, RETRY_AFTER_MS);
@@ -135,6 +147,8 @@ function startReader(state, { pauseMs, isPresent }, onChange) {
   const renewIfVisible = () => document.hidden || renew();
   const isTimed = isPresent && (WITHOUT_COMMITS.test(path) || SIZES.test(path));
   const timer = isTimed ? setInterval(renewIfVisible, ASK_EVERY_MS) : 0;
+  const pauseOrResume = () => (document.hidden ? update({ isPaused: isPresent }) : renew());
+  document.addEventListener("visibilitychange", pauseOrResume, { signal: stopped.signal });
   report();
   renew();
   const stop = () => {
@@ -180,7 +194,7 @@ function remember(path, answer) {
  * @template T
  * @param {{ now: T, listen: (listener: (now: T) => void) => () => void }} source
  */
-function useObservable(source) {
+export function useObservable(source) {
   const [now, setNow] = useState(source.now);
   useLayoutEffect(() => source.listen(setNow), []);
   return now;

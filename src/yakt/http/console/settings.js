@@ -2,7 +2,7 @@
 
 import { filter } from "./address.js";
 import { eachBroker, many, setting } from "./format.js";
-import { Answer, Field, Table, unbroken } from "./parts.js";
+import { Answer, Field, HiddenValue, Table, unbroken } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 
 /** Where a value comes from. */
@@ -23,28 +23,34 @@ const BROKER_DEFAULT = "broker default";
  */
 const assumed = (reason) => html`<span class="assumed">${reason}</span>`;
 
-/** @param {any} topic  of `/v1/topics` */
-export const minIsr = (topic) =>
-  topic.assumed?.min_insync_replicas ? assumed(topic.assumed.min_insync_replicas) : (topic.min_insync_replicas ?? "–");
+/**
+ * A value that applies to a topic, or why there is none.
+ * @param {any} topic  of `/v1/topics`
+ * @param {string} field
+ * @param {(value: any) => string} format
+ */
+function topicValue(topic, field, format) {
+  if (topic.config === null) return html`<${HiddenValue} />`;
+  if (topic.assumed?.[field]) return assumed(topic.assumed[field]);
+  return topic[field] === null ? "–" : unbroken(format(topic[field]));
+}
 
 /** @param {any} topic  of `/v1/topics` */
-export const cleanupPolicy = (topic) =>
-  topic.assumed?.cleanup_policy ? assumed(topic.assumed.cleanup_policy) : unbroken(topic.cleanup_policy ?? "–");
+export const minIsr = (topic) => topicValue(topic, "min_insync_replicas", String);
+
+/** @param {any} topic  of `/v1/topics` */
+export const cleanupPolicy = (topic) => topicValue(topic, "cleanup_policy", (policy) => policy || "empty");
 
 /**
- * How long a topic keeps records. Whichever limit is reached first applies. Neither has an effect on a topic that is only
- * compacted.
+ * How long a topic keeps records. The node says which limits apply.
  * @param {any} topic  of `/v1/topics`
  */
 export function retention(topic) {
-  if (topic.cleanup_policy === "compact" && !topic.assumed?.cleanup_policy) return "compacted";
-  const { retention_ms: ms, retention_bytes: bytes } = topic;
-  const isLimit = (/** @type {number} */ value) => value >= 0 && value < 2 ** 63;
-  const bySize = isLimit(bytes) ? `${setting("retention.bytes", bytes)} per partition` : null;
-  if (topic.assumed?.retention_ms) return html`${assumed(topic.assumed.retention_ms)}${bySize && ` or ${bySize}`}`;
-  if (ms === null) return "–";
-  if (isLimit(ms)) return html`${unbroken(setting("retention.ms", ms))}${bySize && ` or ${bySize}`}`;
-  return bySize ?? unbroken(bytes === undefined ? "no time limit" : "no limit");
+  const time = topicValue(topic, "retention_ms", (ms) => setting("retention.ms", ms));
+  const size = `${setting("retention.bytes", topic.retention_bytes)} per partition`;
+  const limit = topic.retention_limit ?? "time";
+  if (limit === "time or size") return html`${time} or ${size}`;
+  return limit === "time" ? time : limit === "size" ? size : unbroken(limit);
 }
 
 /**
@@ -105,15 +111,15 @@ export function Settings({ route, own }) {
       const words = (query.get("setting") ?? "").toLowerCase();
       const rows = isAll ? it.configs.filter((/** @type {any} */ config) => config.name.includes(words)) : set;
       return html`
+      <p class="pages"><button type="button" onClick=${() => filter({ settings: isAll ? "" : "all" })}>${
+        isAll ? "Show only overrides" : `Show all ${it.configs.length} settings`
+      }</button></p>
       ${isAll && html`<div class="filters"><${Field} name="setting" label="Name of the setting" isSearch=${true} /></div>`}
       ${
         rows.length === 0
           ? html`<p class="none">${isAll ? "No settings match." : "No overrides: the defaults of the brokers apply."}</p>`
           : html`<${Table} label="Settings" columns=${columns} rows=${rows} keyOf=${(/** @type {any} */ row) => row.name} />`
       }
-      <p class="pages"><button type="button" onClick=${() => filter({ settings: isAll ? "" : "all" })}>${
-        isAll ? "Show only overrides" : `Show all ${it.configs.length} settings`
-      }</button></p>
       <${UnknownFiles} files=${it.unknown_files} />`;
     }}<//>`;
 }

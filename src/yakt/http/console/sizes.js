@@ -1,7 +1,7 @@
 // The sizes of topics and disks. Brokers can take seconds to report them, so no screen waits for them.
 
 import { eachBroker, when } from "./format.js";
-import { State, Table, unbroken } from "./parts.js";
+import { HiddenValue, None, State, Table, unbroken } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 
 /** A volume that is so full is marked. */
@@ -33,11 +33,13 @@ export function useSizes(route) {
 }
 
 /**
- * Stands in place of a size that is unknown, or still being measured.
+ * Stands in place of a size that is unknown, hidden, or still being measured.
  * @param {Read} read
  */
 const unknown = (read) =>
-  html`<span class="assumed">${read.data === null && read.problem === null ? "…" : "unknown"}</span>`;
+  read.problem?.permission !== undefined
+    ? html`<${HiddenValue} />`
+    : html`<span class="assumed">${read.data === null && read.problem === null ? "…" : "unknown"}</span>`;
 
 /**
  * A size of this response.
@@ -47,25 +49,14 @@ const unknown = (read) =>
 export const sizeOrUnknown = (read, bytes) => (typeof bytes === "number" ? unbroken(size(bytes)) : unknown(read));
 
 /**
- * How full the fullest volume of these log directories is.
- * @param {any[]} dirs
- * @returns {number | null}
- */
-export function usedPercent(dirs) {
-  const known = dirs.filter((dir) => dir.total_bytes > 0 && dir.usable_bytes !== null);
-  if (known.length === 0) return null;
-  return Math.round(100 * Math.max(...known.map((dir) => 1 - dir.usable_bytes / dir.total_bytes)));
-}
-
-/**
- * The same as a cell.
+ * How full a volume is, unless one of these log directories has failed.
  * @param {Read} read
  * @param {any[]} dirs
+ * @param {number | null | undefined} percent
  */
-export function diskUsed(read, dirs) {
+export function diskUsed(read, dirs, percent) {
   if (dirs.some((dir) => dir.is_offline)) return html`<${State} is="bad">offline<//>`;
-  const percent = usedPercent(dirs);
-  if (percent === null) return unknown(read);
+  if (typeof percent !== "number") return unknown(read);
   return html`<span class=${percent >= FULL_MARKED_PERCENT ? "attention" : ""}>${percent}%</span>`;
 }
 
@@ -74,7 +65,12 @@ export function diskUsed(read, dirs) {
  * @param {{ read: Read, broker?: number }} props  read: of `/v1/topics` or `/v1/disks`; broker: only this one counts
  */
 export function SizeSources({ read: { data, problem }, broker }) {
-  if (data === null) return problem !== null && html`<p class="note">Sizes are unknown. ${problem.text}</p>`;
+  if (data === null)
+    return (
+      problem !== null &&
+      problem.permission === undefined &&
+      html`<p class="note">Sizes are unknown. ${problem.text}</p>`
+    );
   const time = (data.sizes ?? data).measured_at;
   /** @type {{ broker: number, reason: string | null }[]} */
   const brokers =
@@ -100,11 +96,12 @@ export function Disks({ id }) {
     { label: "Replicas", isNumber: true, cell: (it) => sizeOrUnknown(read, it.bytes) },
     { label: "Volume", isNumber: true, cell: (it) => sizeOrUnknown(read, it.total_bytes) },
     { label: "Free", isNumber: true, cell: (it) => sizeOrUnknown(read, it.usable_bytes) },
-    { label: "Used", isNumber: true, cell: (it) => diskUsed(read, [it]) },
+    { label: "Used", isNumber: true, cell: (it) => diskUsed(read, [it], it.used_percent) },
   ];
   return html`
     <h2>Disks</h2>
     ${read.data === null && read.problem === null && html`<p class="note">The broker is being asked.</p>`}
+    ${read.problem?.permission !== undefined && html`<${None} />`}
     ${dirs.length > 0 && html`<${Table} label="Log directories" columns=${columns} rows=${dirs} keyOf=${(/** @type {any} */ it) => it.path} />`}
     <${SizeSources} read=${read} broker=${id} />`;
 }

@@ -38,10 +38,11 @@ const KINDS = [
  * @property {number} to
  * @property {number} slot_ms
  * @property {number} counted_from
+ * @property {object[]} [hidden]
  * @property {{ time: number, changes: Record<string, number> }[]} slots
  */
 
-/** The time of the first change in this node's log. null: it is not known yet; 0: it cannot be read. */
+/** The time of the first change in this node's log. null: it is not known yet; 0: it cannot be read, or may be hidden. */
 export function useFirstChange() {
   const { at } = useAddress();
   const [first, setFirst] = useState(/** @type {number | null} */ (null));
@@ -49,7 +50,7 @@ export function useFirstChange() {
   // The beginning of the log moves on, and the log of a new cluster is empty.
   useEffect(() => {
     ask("/v1/audit?order=asc&limit=1&routine=true").then(
-      (found) => setFirst(found.entries[0]?.time ?? -1),
+      ({ entries: [entry], hidden, oldest }) => setFirst(hidden && entry?.offset !== oldest ? 0 : (entry?.time ?? -1)),
       () => setFirst((known) => known ?? 0),
     );
   }, [at === null, first === -1 ? commits : 0]);
@@ -193,7 +194,7 @@ function Tip({ line, at, left }) {
     at < line.counted_from
       ? "not in this node's log"
       : total === 0
-        ? "no changes"
+        ? `no ${line.hidden ? "visible " : ""}changes`
         : html`${many(total, "change")}:${kinds}`;
   const side = left > 0.6 ? { right: `${(1 - left) * 100}%` } : { left: `${left * 100}%` };
   return html`<span class="tip" role="tooltip" style=${side}>${when(slot?.time ?? at)} – ${text}</span>`;

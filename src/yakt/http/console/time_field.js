@@ -2,7 +2,7 @@
 
 import { iso } from "./address.js";
 import { ask } from "./fetch_route.js";
-import { fieldTime, zone } from "./format.js";
+import { exactly, fieldTime, zone } from "./format.js";
 import { html } from "./request.js";
 import { useEffect, useState } from "./vendor/hooks.js";
 
@@ -39,7 +39,10 @@ export function useTypedTime(text) {
   return text ? { ...last, isRead: last.text !== "" } : { value: "", wrong: "", isRead: true };
 }
 
-/** @param {{ value: number | null, set: (ms: number | null) => void, label?: string }} props  null: now */
+/**
+ * @param {{ value: number | null, set: (ms: number | null) => void, label?: string }} props  null: now. `set` can throw
+ *   the reason why it does not take a time.
+ */
 export function TimeField({ value, set, label }) {
   const [typed, type] = useState(/** @type {string | null} */ (null));
   const edit = (/** @type {any} */ { target }) => {
@@ -49,10 +52,13 @@ export function TimeField({ value, set, label }) {
   const choose = async (/** @type {any} */ { target }) => {
     const text = target.value;
     try {
-      const read = await readTime(text.trim() || "now");
+      const time = /^\s*(now)?\s*$/i.test(text) ? null : (await readTime(text.trim())).time;
+      // The node's clock decides, because the browser's can be behind it.
+      const isFuture = time !== null && time > Date.now() && time > (await readTime("now")).time;
       if (target.value !== text) return;
+      if (isFuture) throw new Error(`${exactly(time)} is in the future.`);
+      set(time);
       type(null);
-      set(read.time < Date.now() && !/^\s*(now)?\s*$/i.test(text) ? read.time : null);
     } catch (error) {
       target.setCustomValidity(/** @type {Error} */ (error).message);
       target.reportValidity();

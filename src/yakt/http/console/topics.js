@@ -5,10 +5,15 @@ import { ListedChanges, useAudit } from "./changes_list.js";
 import { ConditionChips, TopicState } from "./conditions.js";
 import { number, setting } from "./format.js";
 import { PAGE_ROWS, Pages, useCursor, usePageRoute } from "./paging.js";
-import { Answer, Chips, Command, Field, Table, TopicLink } from "./parts.js";
+import { Answer, Chips, Field, HiddenValue, None, searchAdvice, Table, TopicLink } from "./parts.js";
 import { html, useAddress, useRead } from "./request.js";
 import { cleanupPolicy, minIsr, retention, UnknownFiles } from "./settings.js";
 import { SizeSources, sizeOrUnknown, useSizes } from "./sizes.js";
+
+/** The parameters of the address that the node takes as they are. */
+const FILTERS = ["state", "internal", "sort", "order"];
+/** The replication factor of a first topic, if the cluster has so many brokers. */
+const REPLICATION_FACTOR = 3;
 
 /**
  * @param {import("./request.js").Read} sizes  the same topics with their sizes
@@ -45,7 +50,12 @@ const columns = (sizes) => [
   },
   { label: "Retention", sort: "retention", cell: retention },
   { label: "Cleanup policy", isWide: true, sort: "cleanup_policy", cell: cleanupPolicy },
-  { label: "Overrides", isWide: true, sort: "settings", cell: (it) => overrides(it.config ?? {}) },
+  {
+    label: "Overrides",
+    isWide: true,
+    sort: "settings",
+    cell: (it) => (it.config === null ? html`<${HiddenValue} />` : overrides(it.config)),
+  },
 ];
 
 /** @param {Record<string, string>} config */
@@ -55,27 +65,42 @@ function overrides(config) {
   return html`<span class="settings" title=${text}>${text || "–"}</span>`;
 }
 
-export function Topics() {
+/**
+ * The filters of the address as the node takes them.
+ * @param {URLSearchParams} query
+ */
+function topicFilters(query) {
+  const asked = new URLSearchParams([...query].filter(([name, value]) => FILTERS.includes(name) && value !== ""));
+  // No topic has this character, and the node finds any part of a name.
+  const name = query.get("q")?.replace(/^\*|\*$/g, "");
+  if (name) asked.set("q", name);
+  // The node's `config` takes only a whole key, or `*` for any. The column Retention calls the value `compact` otherwise.
+  const override = query.get("config")?.replace(/^compacted$/i, "cleanup.policy = compact");
+  if (override) asked.set(override === "*" ? "config" : "setting", override);
+  return asked;
+}
+
+/** @param {{ cluster: any }} props  the answer of `/v1/cluster`, or null */
+export function Topics({ cluster }) {
   const { query, at } = useAddress();
   const isFirstPage = useCursor() === "";
-  const asked = new URLSearchParams();
-  for (const name of ["q", "state", "config", "internal", "sort", "order"]) {
-    const value = query.get(name);
-    // The node's `config` takes only a whole key, or `*` for any.
-    if (value) asked.set(name === "config" && value !== "*" ? "setting" : name, value);
-  }
+  const asked = topicFilters(query);
   if (at !== null && asked.get("sort") === "size") asked.delete("sort");
   const route = usePageRoute(`/v1/topics?${asked}`, PAGE_ROWS);
   const read = useRead(route);
   const isBySize = asked.get("sort") === "size";
   const separateSizes = useSizes(isBySize ? null : `${route}&sizes=true`);
   const sizes = isBySize ? read : separateSizes;
-  const list = `/v1/topics?${asked}${sizes.data === null ? "" : "&sizes=true"}`;
+  const list = `/v1/topics?${asked}${sizes.problem === null ? "&sizes=true" : ""}`;
   const hasUnknownMinimum = read.data?.topics.some((/** @type {any} */ it) => "unknown_min_isr" in it.states);
-  const words = query.get("q") ?? "";
+  const words = asked.get("q") ?? "";
   // The total of a later page lacks the earlier rows.
-  const page = (/** @type {any} */ { topics: { length: count }, next, total }) =>
-    isFirstPage ? { count, next, total } : { count, next, more: total - count };
+  const page = (/** @type {any} */ { topics, next, total }) => ({
+    count: topics.length,
+    keys: topics.map((/** @type {any} */ it) => it.id),
+    next,
+    ...(isFirstPage ? { total } : { more: total - topics.length }),
+  });
   return html`
     <h1>Topics</h1>
     <form class="filters" onSubmit=${(/** @type {Event} */ event) => event.preventDefault()}>
@@ -85,7 +110,7 @@ export function Topics() {
     <${ConditionChips} hasUnknownMinimum=${hasUnknownMinimum} />
     <${Chips} name="internal" label="Internal topics" choices=${[["", "With internal topics"], ["false", "Without internal topics"]]} />
     <${Answer} read=${read}>${(/** @type {any} */ it) => html`
-      <${Pages} page=${page(it)} what="topic" csv=${list} none=${html`<${None} isFiltered=${asked.size > 0} />`}>
+      <${Pages} page=${page(it)} what="topic" csv=${list} none=${html`<${NoTopics} asked=${asked} cluster=${cluster} />`}>
         <${Table} label="Topics" columns=${columns(sizes)} rows=${it.topics} keyOf=${(/** @type {any} */ topic) => topic.id} />
       <//>
       ${it.total > 0 && html`<${SizeSources} read=${sizes} />`}
@@ -102,12 +127,23 @@ function Deleted({ words }) {
   return html`<h2>Deleted topics</h2><${ListedChanges} read=${read} query=${query} none="" />`;
 }
 
-/** @param {{ isFiltered: boolean }} props */
-const None = ({ isFiltered }) =>
-  isFiltered
-    ? html`<p class="none">No topics match these filters. <a href=${link("topics")}>Show all</a></p>`
+/** @param {{ asked: URLSearchParams, cluster: any }} props */
+function NoTopics({ asked, cluster }) {
+  if (asked.size === 0) {
+    return cluster?.topics === 0 ? html`<${FirstTopic} cluster=${cluster} />` : html`<${None}>There are no topics.<//>`;
+  }
+  const advice = asked.has("setting")
+    ? "With override searches only what a topic sets itself, not what it inherits from the brokers."
+    : searchAdvice(asked.get("q"));
+  return html`<${None} advice=${html`${advice} <a href=${link("topics")}>Show all</a>`}>No topics match these filters.<//>`;
+}
+
+/** @param {{ cluster: any }} props */
+export const FirstTopic = ({ cluster: { live_brokers: brokers } }) =>
+  brokers === 0
+    ? html`<p class="none">There are no topics yet. The first one needs a <a href=${link("brokers")}>broker</a> that is up.</p>`
     : html`
-  <div class="none"><p>There are no topics yet.</p>
-    <${Command} about="How to create one"
-      command="kafka-topics.sh --bootstrap-server BROKER --create --topic NAME --partitions 12 --replication-factor 3" />
-  </div>`;
+  <section class="none">
+    <p>There are no topics yet. This command creates the first one:</p>
+    <pre>kafka-topics.sh --bootstrap-server BROKER --create --topic NAME --partitions 12 --replication-factor ${Math.min(brokers, REPLICATION_FACTOR)}</pre>
+  </section>`;
