@@ -117,6 +117,15 @@ impl<'a> ConfigsWithoutMoves<'a> {
         Self { image, changes }
     }
 
+    /// The value of one key.
+    pub fn value(&self, resource: &ConfigResource, key: &str) -> Option<&str> {
+        let changes = self.changes.get(&(resource.kind as i8, resource.name.clone()));
+        match changes.into_iter().flatten().rfind(|change| change.name == key) {
+            Some(change) => change.value.as_deref(),
+            None => self.image.config_value(resource, key),
+        }
+    }
+
     /// The keys and values of this resource.
     pub fn get(&self, resource: &ConfigResource) -> BTreeMap<String, String> {
         let stored_configs =

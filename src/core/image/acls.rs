@@ -33,7 +33,8 @@ use imbl::{OrdMap, OrdSet};
 use crate::base::ids::{Offset, Stamp, Uuid};
 use crate::records::AccessControlEntryRecord;
 
-use self::by_principal::{AclsByPrincipal, existing_prefixes};
+use self::by_principal::AclsByPrincipal;
+pub(super) use self::by_principal::existing_prefixes;
 use super::stamped_map::Stamped;
 
 /// Pattern type: exactly this name, or [`WILDCARD`].
@@ -134,12 +135,14 @@ impl AclsImage {
         self.by_id.len()
     }
 
-    /// Whether there is an entry with the same content, whatever its id.
-    pub(super) fn has_equal_entry(&self, entry: &AccessControlEntryRecord) -> bool {
+    /// The id of an entry with the same content.
+    pub(super) fn equal_entry(&self, entry: &AccessControlEntryRecord) -> Option<Uuid> {
         let start_key = AccessControlEntryRecord { id: Uuid::nil(), ..entry.clone() };
         let candidate =
             self.by_resource.range(AclByResource::new(start_key, Stamp::default())..).next();
-        candidate.is_some_and(|acl| content_sort_key(&acl.0) == content_sort_key(entry))
+        candidate
+            .filter(|acl| content_sort_key(&acl.0) == content_sort_key(entry))
+            .map(|acl| acl.0.id)
     }
 
     pub(super) fn put(&mut self, entry: AccessControlEntryRecord, stamp: Stamp) {

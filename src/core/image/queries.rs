@@ -254,7 +254,11 @@ impl Image {
     }
     /// Whether there is an entry with the same content, whatever its id. O(log n).
     pub fn has_acl(&self, entry: &AccessControlEntryRecord) -> bool {
-        self.acls.has_equal_entry(entry)
+        self.equal_acl(entry).is_some()
+    }
+    /// The id of such an entry.
+    pub fn equal_acl(&self, entry: &AccessControlEntryRecord) -> Option<Uuid> {
+        self.acls.equal_entry(entry)
     }
     /// Number of access control entries.
     pub fn acl_count(&self) -> usize {

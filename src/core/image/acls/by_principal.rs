@@ -132,7 +132,7 @@ impl AclsByPrincipal {
 /// The existing prefixes of a name, the longest first. `floor_prefix` returns the greatest existing prefix that is
 /// not greater than a text. Its common part with the name limits the length of the next candidate, so only
 /// few are looked up.
-pub(super) fn existing_prefixes<'a>(
+pub(in crate::image) fn existing_prefixes<'a>(
     name: &'a str,
     floor_prefix: impl Fn(&str) -> Option<&'a str>,
 ) -> impl Iterator<Item = &'a str> {

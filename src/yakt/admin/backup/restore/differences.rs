@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::reverts::{Revert, Reverts};
-use super::setting::{SettingValues, for_each_setting, settings_of};
+use super::setting::ImageSettings;
 use super::{
     ChosenRequests, Difference, PlanEntry, RestoreOutcome, RestorePlan, RestoreSelection, Setting,
     with_config_records,
@@ -55,7 +55,7 @@ pub(crate) enum KeepReason {
 struct DifferenceFinder<'a> {
     comparison: &'a Comparison,
     later: &'a Image,
-    later_values: SettingValues,
+    later_values: ImageSettings<'a>,
     selection: &'a RestoreSelection,
     plan: RestorePlan,
     /// The chosen topics that lack partitions in the later state.
@@ -69,7 +69,7 @@ impl RestorePlan {
         later: &Image,
         selection: &RestoreSelection,
     ) -> (Self, Vec<DeletedTopic>) {
-        let (later_values, plan, topics) = (settings_of(later), Self::default(), Vec::new());
+        let (later_values, plan, topics) = (ImageSettings::of(later), Self::default(), Vec::new());
         let mut finder =
             DifferenceFinder { comparison, later, later_values, selection, plan, topics };
         match &selection.requests {
@@ -183,7 +183,7 @@ impl DifferenceFinder<'_> {
                 topic.configs.extend(change.earlier_text().map(|value| (key.to_owned(), value)));
                 continue;
             }
-            let now = self.later_values.get(&change.setting).filter(|_| !is_deleted).cloned();
+            let now = self.later_values.get(&change.setting).filter(|_| !is_deleted);
             if now != change.earlier {
                 self.add_chosen(Difference { now, ..change }, conflict);
             }
@@ -202,25 +202,19 @@ impl DifferenceFinder<'_> {
 
     fn state_differences(&self) -> Vec<Difference> {
         let earlier = &self.comparison.earlier;
-        // Only the earlier values that differ are kept, because a second copy of all settings takes too much memory.
-        let mut earlier_values = SettingValues::new();
-        let mut settings: BTreeSet<&Setting> = self.later_values.keys().collect();
-        for_each_setting(earlier, |setting, value| {
-            settings.remove(&setting);
-            if self.later_values.get(&setting) != Some(&value) {
-                earlier_values.insert(setting, value);
-            }
-        });
-        settings.extend(earlier_values.keys());
+        let earlier_values = ImageSettings::of(earlier);
+        let differs = |it: &Setting| earlier_values.get(it) != self.later_values.get(it);
+        let settings: BTreeSet<_> =
+            earlier_values.names().chain(self.later_values.names()).filter(differs).collect();
         // A deleted topic returns with its configuration, and that of a new topic is listed with the topic.
-        let is_of_same_topic = |setting: &&Setting| {
+        let is_of_same_topic = |setting: &Setting| {
             let topic_id = |image: &Image| image.topic_by_name(setting.topic()?).map(TopicView::id);
             !matches!(setting, Setting::Config(..)) || topic_id(earlier) == topic_id(self.later)
         };
-        let difference = |setting: &Setting| Difference {
-            setting: setting.clone(),
-            earlier: earlier_values.get(setting).cloned(),
-            now: self.later_values.get(setting).cloned(),
+        let difference = |setting: Setting| Difference {
+            earlier: earlier_values.get(&setting),
+            now: self.later_values.get(&setting),
+            setting,
             earlier_offset: earlier.end_offset(),
         };
         settings.into_iter().filter(is_of_same_topic).map(difference).collect()

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::setting::{AclBinding, SettingValues, settings_of};
+use super::setting::{AclBinding, ImageSettings};
 use super::{Difference, Setting, SettingValue};
 use crate::admin::backup::comparison::Comparison;
 use yakt_core::base::ids::{ConfigKind, ConfigResource, Offset, TopicId, Uuid};
@@ -101,9 +101,11 @@ pub(super) struct Reverts {
 /// The values of all settings at one offset of the log.
 struct SettingsAtOffset<'a> {
     earlier: &'a Image,
-    values: SettingValues,
-    acls: BTreeMap<Uuid, Setting>,
-    /// The topics that were created since the earlier state.
+    earlier_values: ImageSettings<'a>,
+    /// The settings that were written since the earlier state; `None`: it was removed.
+    written_values: BTreeMap<Setting, Option<SettingValue>>,
+    /// The ACLs and the topics that were created since the earlier state.
+    acls: BTreeMap<Uuid, AclBinding>,
     topic_ids: BTreeMap<&'a str, TopicId>,
     topic_names: BTreeMap<TopicId, &'a str>,
 }
@@ -172,9 +174,9 @@ impl ChangedSince {
 
 impl<'a> SettingsAtOffset<'a> {
     fn of(earlier: &'a Image) -> Self {
-        let acls = earlier.acls().map(|entry| (entry.id, Setting::Acl(AclBinding::of(entry))));
-        let (topic_ids, topic_names) = Default::default();
-        Self { earlier, values: settings_of(earlier), acls: acls.collect(), topic_ids, topic_names }
+        let (written_values, acls, topic_ids, topic_names) = Default::default();
+        let earlier_values = ImageSettings::of(earlier);
+        Self { earlier, earlier_values, written_values, acls, topic_ids, topic_names }
     }
 
     /// The topic whose configuration has this key.
@@ -195,10 +197,10 @@ impl<'a> SettingsAtOffset<'a> {
         let name = self.topic_names.get(&removal.topic_id).copied().or_else(earlier_name)?;
         let resource = ConfigResource::topic(name);
         let first_key = Setting::Config(resource.clone(), String::new());
-        let keys = self.values.range(first_key..).map(|(setting, _)| setting);
+        let keys = self.written_values.range(first_key..).map(|(setting, _)| setting);
         let keys = keys.take_while(|key| matches!(key, Setting::Config(it, _) if *it == resource));
-        for key in Vec::from_iter(keys.cloned()) {
-            self.values.remove(&key);
+        for key in Vec::from_iter(keys.cloned().chain(self.earlier_values.keys_of(&resource))) {
+            self.written_values.insert(key, None);
         }
         Some((removal.topic_id, name.to_owned()))
     }
@@ -216,11 +218,13 @@ impl<'a> SettingsAtOffset<'a> {
                 (setting, config.value.clone().map(SettingValue::Text))
             }
             Record::AccessControlEntry(entry) => {
-                let setting = Setting::Acl(AclBinding::of(entry));
-                self.acls.insert(entry.id, setting.clone());
-                (setting, Some(SettingValue::Acl(entry.id)))
+                self.acls.insert(entry.id, AclBinding::of(entry));
+                (Setting::Acl(AclBinding::of(entry)), Some(SettingValue::Acl(entry.id)))
             }
-            Record::RemoveAccessControlEntry(removal) => (self.acls.remove(&removal.id)?, None),
+            Record::RemoveAccessControlEntry(removal) => {
+                let earlier_acl = || self.earlier.acl(removal.id).map(|it| AclBinding::of(it));
+                (Setting::Acl(self.acls.remove(&removal.id).or_else(earlier_acl)?), None)
+            }
             Record::ClientQuota(quota) => (
                 Setting::Quota(QuotaEntity::new(&quota.entity), quota.key.clone()),
                 (!quota.remove).then_some(SettingValue::Rate(quota.value)),
@@ -234,10 +238,8 @@ impl<'a> SettingsAtOffset<'a> {
             }
             _ => return None,
         };
-        let earlier = match &now {
-            Some(value) => self.values.insert(setting.clone(), value.clone()),
-            None => self.values.remove(&setting),
-        };
+        let written_value = self.written_values.insert(setting.clone(), now.clone());
+        let earlier = written_value.unwrap_or_else(|| self.earlier_values.get(&setting));
         (earlier != now).then_some(Difference { setting, earlier, now, earlier_offset: offset })
     }
 }

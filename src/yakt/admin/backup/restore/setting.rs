@@ -1,6 +1,5 @@
 //! The objects that a restore changes one by one, with the names that they have in the history.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use yakt_core::base::ids::{ConfigKind, ConfigResource, Offset, Uuid};
@@ -58,41 +57,54 @@ pub(crate) struct Difference {
     pub earlier_offset: Offset,
 }
 
-pub(super) type SettingValues = BTreeMap<Setting, SettingValue>;
-
-pub(super) fn settings_of(image: &Image) -> SettingValues {
-    let mut values = SettingValues::new();
-    for_each_setting(image, |setting, value| {
-        values.insert(setting, value);
-    });
-    values
+/// The settings of one state. They lack what the controller's moves have set, and the state of other operations. They are
+/// read from the image, because a copy would take more memory than the image itself.
+pub(super) struct ImageSettings<'a> {
+    image: &'a Image,
+    configs: ConfigsWithoutMoves<'a>,
 }
 
-/// Visits all settings of a state. They lack what the controller's moves have set, and the state of other operations.
-pub(super) fn for_each_setting(image: &Image, mut visit: impl FnMut(Setting, SettingValue)) {
-    let configs = ConfigsWithoutMoves::of(image);
-    for (resource, _) in image.configs() {
-        let keys = configs.get(resource).into_iter();
-        for (key, value) in keys.filter(|(key, _)| StoredFeature::of(resource, key).is_none()) {
-            visit(Setting::Config(resource.clone(), key), SettingValue::Text(value));
+impl<'a> ImageSettings<'a> {
+    pub(super) fn of(image: &'a Image) -> Self {
+        Self { image, configs: ConfigsWithoutMoves::of(image) }
+    }
+
+    pub(super) fn get(&self, setting: &Setting) -> Option<SettingValue> {
+        let (image, text) = (self.image, |value: &str| SettingValue::Text(value.to_owned()));
+        match setting {
+            Setting::Config(resource, key) => self.configs.value(resource, key).map(text),
+            Setting::Policy(key) => StoredState::of(image).get(key).map(text),
+            Setting::Acl(acl) => image.equal_acl(&acl.to_record()).map(SettingValue::Acl),
+            Setting::Quota(entity, key) => {
+                image.quota(entity)?.get(key).copied().map(SettingValue::Rate)
+            }
+            Setting::Password(user, mechanism) => {
+                let credential = image.scram_credential(*mechanism, user)?;
+                Some(SettingValue::Password(credential.value.clone()))
+            }
         }
     }
-    for (key, value) in StoredState::of(image).entries("") {
-        if let Some(setting) = Setting::of_stored_key(key) {
-            visit(setting, SettingValue::Text(value.to_owned()));
-        }
+
+    /// All settings that exist. An ACL that is stored twice occurs twice.
+    pub(super) fn names(&self) -> impl Iterator<Item = Setting> {
+        let image = self.image;
+        let configs = image.configs().flat_map(|(resource, _)| self.keys_of(resource));
+        let policy = StoredState::of(image).entries("").into_keys();
+        let quotas = image.quotas().flat_map(|(entity, quotas)| {
+            quotas.value.keys().map(|key| Setting::Quota(entity.clone(), key.clone()))
+        });
+        let passwords = image.scram_credentials();
+        configs
+            .chain(policy.filter_map(Setting::of_stored_key))
+            .chain(quotas)
+            .chain(image.acls().map(|entry| Setting::Acl(AclBinding::of(entry))))
+            .chain(passwords.map(|it| Setting::Password(it.name.clone(), it.mechanism)))
     }
-    for (entity, quotas) in image.quotas() {
-        for (key, rate) in &quotas.value {
-            visit(Setting::Quota(entity.clone(), key.clone()), SettingValue::Rate(*rate));
-        }
-    }
-    for entry in image.acls() {
-        visit(Setting::Acl(AclBinding::of(entry)), SettingValue::Acl(entry.id));
-    }
-    for credential in image.scram_credentials() {
-        let setting = Setting::Password(credential.name.clone(), credential.mechanism);
-        visit(setting, SettingValue::Password(credential.value.clone()));
+
+    pub(super) fn keys_of(&self, resource: &ConfigResource) -> impl Iterator<Item = Setting> {
+        let keys = self.configs.get(resource).into_keys();
+        keys.filter(|key| StoredFeature::of(resource, key).is_none())
+            .map(|key| Setting::Config(resource.clone(), key))
     }
 }
 
