@@ -88,6 +88,7 @@ fn measure_planner(
         settings: &settings,
         broker_files: &Default::default(),
         version: 0,
+        past_offset: None,
         random,
     };
     let ctx = MoveContext { view, intent: &intent, sizes: &sizes, now: 0 };

@@ -155,6 +155,24 @@ impl ChangeDescription {
         self.text = format!("{subject}: {phrases}{ending}");
     }
 
+    /// The configuration with which this topic is created, as a change of its own; `None`: it is no such creation.
+    pub fn first_topic_configs(&self) -> Option<Self> {
+        (self.action == "topic.create" && !self.values.is_empty()).then(|| {
+            let phrase = |(name, value): (&String, &Option<String>)| match value {
+                Some(value) => format!("{name} = {value}"),
+                None => format!("{name} (secret)"),
+            };
+            let phrases = Vec::from_iter(self.values.iter().map(phrase)).join(", ");
+            let key = config_key(&ConfigResource::topic(&self.key));
+            Self {
+                action: "config.set",
+                key,
+                text: format!("{}: {phrases}", self.key),
+                ..self.clone()
+            }
+        })
+    }
+
     /// Removes that configuration. In the text, it follows the name and the size of the topic.
     pub fn remove_topic_configs(&mut self) {
         let first_name = self.values.keys().next();

@@ -58,7 +58,7 @@ pub use evidence::max_items_evaluated;
 pub use moved_controller::correct_advice_for_moved_controller;
 pub use next_steps::{RepairStep, next_steps};
 pub use node_reports::low_disk_bytes;
-pub use node_reports::{NodeReport, unreported_voters};
+pub use node_reports::{NodeHistory, NodeReport, unreported_voters};
 pub use notes::{HealthNote, NoteKind};
 pub use partition_ids::PartitionIds;
 pub use partition_problems::FailedLogDirs;

@@ -32,7 +32,7 @@ pub(crate) mod cached_value;
 pub mod confirmation_code;
 pub mod test_cluster;
 
-use crate::base::ids::{BrokerId, Millis, QuorumView, Uuid, Voter};
+use crate::base::ids::{BrokerId, Millis, Offset, QuorumView, Uuid, Voter};
 use crate::base::time_and_random::{RandomSource, Ticks};
 use crate::image::Image;
 use crate::observations::broker_files::BrokerFileReports;
@@ -62,6 +62,8 @@ pub struct ReadContext<'a> {
     pub broker_files: &'a BrokerFileReports,
     /// Version of the request. The response is encoded in the same version.
     pub version: i16,
+    /// The last offset of the past that the response shows; `None`: it shows the present.
+    pub past_offset: Option<Offset>,
     /// Random numbers, for the few reads that need them.
     pub random: fn() -> RandomSource,
 }

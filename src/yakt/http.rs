@@ -81,7 +81,11 @@ pub(crate) use history::offset_or_time::OffsetOrTime;
 use auth::authentication::HttpAuthenticator;
 use auth::authorization::AuthLayer;
 use auth::authorization::RouteAccess;
-use auth::authorization::RouteAccess::{Cluster, Each, Nothing, OptionalLogin};
+use auth::authorization::RouteAccess::{Cluster, Each, Login, Nothing, OptionalLogin};
+use auth::hidden_kinds::HiddenKind;
+use auth::hidden_kinds::HiddenKind::{
+    BrokerConfigs, Brokers, GroupConfigs, ProducerIds, TopicConfigs, Topics,
+};
 use connections::HttpAcceptor;
 use openapi::Route;
 use read_confirmation::ReadRule::{Confirmed, History, Unconfirmed};
@@ -166,40 +170,51 @@ fn all_routes() -> Vec<Route> {
             .with_description("The records that changed since a time or an offset, by key, for brokers.")
             .mark_read_only()
             .with_body(legacy::changed_records::CURSOR, r#"{"timestamp": 1700000000.5}"#)
-            .with_map_response::<legacy::record_json::RecordJson>(),
+            .with_map_response::<legacy::record_json::RecordJson>()
+            .with_hidden(&[Topics, Brokers, ProducerIds]),
         Route::post("/client_mgmt", CHANGES, post(legacy::changed_records::post_client_mgmt))
             .with_description("The same for clients: topics, partitions and brokers only.")
             .mark_read_only()
             .with_body(legacy::changed_records::CURSOR, r#"{"offset": 42}"#)
-            .with_map_response::<legacy::record_json::RecordJson>(),
+            .with_map_response::<legacy::record_json::RecordJson>()
+            .with_hidden(&[Topics, Brokers]),
         Route::get("/v1/deltas", CHANGES, get(v1::deltas::get_deltas))
             .with_description("What changed after an offset or since a time, in the order of offsets.")
             .with_query::<v1::deltas::DeltasQuery>()
             .with_query::<history::state_at::StateAtQuery>()
-            .with_response_type::<v1::deltas::Deltas>(),
+            .with_response_type::<v1::deltas::Deltas>()
+            .with_hidden(HiddenKind::ALL),
         Route::get("/v1/audit", CHANGES, get(history::audit_trail::get_audit))
             .with_read_rule(History)
             .with_description("The audit trail: who changed what.")
             .with_query::<history::audit_trail::AuditQuery>()
             .with_response_type::<history::audit_trail::AuditJson>()
-            .with_csv_format(csv_format::AUDIT),
+            .with_csv_format(csv_format::AUDIT)
+            .with_hidden(HiddenKind::ALL),
         Route::get("/v1/watch", CHANGES, get(history::watch_stream::get_watch_stream))
             .with_read_rule(History)
             .with_description("New audit entries as server-sent events: hello, change, quorum, reset.")
             .with_query::<history::watch_stream::WatchQuery>()
-            .with_bytes_response("text/event-stream"),
+            .with_bytes_response("text/event-stream")
+            .with_hidden(HiddenKind::ALL),
         Route::get("/v1/diff", CHANGES, get(history::diff::get_diff))
             .with_read_rule(History)
             .with_description("The differences between the states at two moments.")
             .with_query::<history::diff::DiffQuery>()
             .with_required_names(&["from"])
-            .with_response_type::<history::diff::DiffJson>(),
+            .with_response_type::<history::diff::DiffJson>()
+            .with_hidden(HiddenKind::ALL),
         Route::get("/v1/timeline", CHANGES, get(history::change_histogram::get_timeline))
             .with_read_rule(History)
             .with_description("The number of changes over time.")
             .with_query::<history::change_histogram::TimelineQuery>()
-            .with_response_type::<history::change_histogram::TimelineJson>(),
-        Route::get("/v1/time", Cluster(ApiKey::DescribeCluster, Describe), get(history::offset_or_time::get_time))
+            .with_response_type::<history::change_histogram::TimelineJson>()
+            .with_hidden(HiddenKind::ALL),
+        Route::get("/v1/login", Login, get(auth::login::get_login))
+            .with_read_rule(Unconfirmed)
+            .with_description("The user of this request, and how it has logged in.")
+            .with_response_type::<auth::login::LoginJson>(),
+        Route::get("/v1/time", Login, get(history::offset_or_time::get_time))
             .with_read_rule(Unconfirmed)
             .with_description("The time that a text means, in the forms that all routes and commands take.")
             .with_query::<history::offset_or_time::TimeQuery>()
@@ -216,7 +231,8 @@ fn all_routes() -> Vec<Route> {
         Route::get("/v1/health", Cluster(ApiKey::DescribeQuorum, Describe), get(v1::cluster_health::get_health))
             .with_read_rule(Unconfirmed)
             .with_description("The problems of the cluster, the most urgent ones first.")
-            .with_response_type::<v1::cluster_health::ClusterHealthJson>(),
+            .with_response_type::<v1::cluster_health::ClusterHealthJson>()
+            .with_hidden(&[Topics, TopicConfigs, BrokerConfigs]),
         Route::get("/v1/brokers", Cluster(ApiKey::DescribeCluster, Describe), get(v1::describe_brokers_acls_users::get_brokers))
             .with_description("The registered brokers, by id.")
             .with_query::<v1::describe_brokers_acls_users::BrokersQuery>()
@@ -226,7 +242,8 @@ fn all_routes() -> Vec<Route> {
         Route::get("/v1/brokers/{id}/configs", Cluster(ApiKey::DescribeConfigs, DescribeConfigs), get(v1::describe_configs::get_broker_configs))
             .with_description("The configuration that applies to a broker; default: the dynamic defaults of all brokers.")
             .with_query::<history::state_at::StateAtQuery>()
-            .with_response_type::<v1::describe_configs::EffectiveConfigsJson>(),
+            .with_response_type::<v1::describe_configs::EffectiveConfigsJson>()
+            .with_hidden(&[Topics]),
         Route::get("/v1/disks", Cluster(ApiKey::DescribeLogDirs, Describe), get(v1::disks::get_disks))
             .with_description("The log directories of the brokers, with their sizes and their free space, as the brokers report them.")
             .with_response_type::<v1::disks::DisksJson>(),
@@ -235,13 +252,15 @@ fn all_routes() -> Vec<Route> {
             .with_query::<v1::list_partitions::PartitionListQuery>()
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::list_partitions::PartitionsJson>()
-            .with_csv_format(csv_format::ALL_PARTITIONS),
+            .with_csv_format(csv_format::ALL_PARTITIONS)
+            .with_hidden(&[Topics]),
         Route::get("/v1/topics", Each("Describe on each topic; other topics are left out. Sizes need Describe on the cluster"), get(v1::list_topics::list_topics))
             .with_description("The topics with their state and settings, and on request their sizes.")
             .with_query::<v1::list_topics::TopicsQuery>()
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::list_topics::TopicsJson>()
-            .with_csv_format(csv_format::TOPICS),
+            .with_csv_format(csv_format::TOPICS)
+            .with_hidden(&[Topics, TopicConfigs]),
         Route::post("/v1/topics", Each(v1::create_topic::PERMISSION), post(v1::create_topic::create_topic))
             .with_description("Creates a topic with its partitions, as Kafka's CreateTopics does; 409 if the topic exists.")
             .with_body(v1::create_topic::FIELDS, v1::create_topic::EXAMPLE)
@@ -252,7 +271,8 @@ fn all_routes() -> Vec<Route> {
             .with_query::<v1::describe_topics::PartitionsQuery>()
             .with_query::<history::state_at::StateAtQuery>()
             .with_response_type::<v1::json_views::TopicDetailsJson>()
-            .with_csv_format(csv_format::PARTITIONS),
+            .with_csv_format(csv_format::PARTITIONS)
+            .with_hidden(&[TopicConfigs]),
         Route::get("/v1/topics/{name}/configs", Each("DescribeConfigs on the topic"), get(v1::describe_configs::get_topic_configs))
             .with_description("The configuration that applies to a topic.")
             .with_query::<history::state_at::StateAtQuery>()
@@ -278,32 +298,38 @@ fn all_routes() -> Vec<Route> {
         Route::get("/v1/brokers/{id}/can-stop", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::get_stop_report))
             .with_description("Whether a broker can be stopped now, or several with commas between their ids, and the partitions that a stop would affect.")
             .with_parameters(v1::maintenance::CAN_STOP)
-            .with_response_type::<StopReport>(),
+            .with_response_type::<StopReport>()
+            .with_hidden(&[Topics, TopicConfigs]),
         Route::get("/v1/controllers/{id}/can-stop", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::get_stop_report))
             .with_description("The same for controllers: whether a majority of the voters would remain.")
             .with_parameters(v1::maintenance::CAN_STOP)
             .with_response_type::<StopReport>(),
         Route::get("/v1/brokers/{id}/demote", Cluster(ApiKey::DescribeCluster, Describe), get(v1::maintenance::get_demotion))
             .with_description("Whether a broker is demoted, and how many leaders still have to move.")
-            .with_response_type::<DemotionReport>(),
+            .with_response_type::<DemotionReport>()
+            .with_hidden(&[Topics]),
         Route::post("/v1/brokers/{id}/demote", Each(v1::moves::PERMISSIONS), post(v1::maintenance::change_demotion))
             .with_description("Moves leadership off a broker and keeps it off; 409 if if_can_stop is true and the broker cannot be stopped.")
             .with_parameters(v1::maintenance::IF_CAN_STOP)
             .with_query::<v1::dry_run::DryRun>()
-            .with_response_type::<DemotionReport>(),
+            .with_response_type::<DemotionReport>()
+            .with_hidden(&[Topics]),
         Route::delete("/v1/brokers/{id}/demote", Each(v1::moves::PERMISSIONS), delete(v1::maintenance::change_demotion))
             .with_description("Cancels the demotion: the broker is elected where it is the preferred leader, when it has caught up on all its replicas.")
             .with_query::<v1::dry_run::DryRun>()
-            .with_response_type::<DemotionReport>(),
+            .with_response_type::<DemotionReport>()
+            .with_hidden(&[Topics]),
         Route::get("/v1/elect", Cluster(ApiKey::DescribeCluster, Describe), get(v1::elect::elect_leaders))
             .with_description("The partitions without a leader: their candidates, the ends of their logs, and what an election could lose.")
             .with_parameters(v1::elect::SELECTION)
-            .with_response_type::<ElectReport>(),
+            .with_response_type::<ElectReport>()
+            .with_hidden(&[Topics]),
         Route::post("/v1/elect", Each("Alter on the cluster"), post(v1::elect::elect_leaders))
             .with_description("Elects the best running replica of each partition without a leader. That can lose acknowledged records.")
             .with_parameters(v1::elect::SELECTION)
             .with_query::<v1::dry_run::DryRun>()
-            .with_response_type::<ElectReport>(),
+            .with_response_type::<ElectReport>()
+            .with_hidden(&[Topics]),
         Route::get("/v1/moves", Cluster(ApiKey::ListPartitionReassignments, Describe), get(v1::moves::get_moves))
             .with_description("The state of the controller's moves: brokers, partitions, progress, why anything waits, and the last result.")
             .with_response_type::<MovesReport>(),
@@ -353,16 +379,19 @@ fn all_routes() -> Vec<Route> {
             .with_description("The rules for topics, the topics that violate them, and the protected topics.")
             .with_query::<v1::policy::PolicyQuery>()
             .with_query::<history::state_at::StateAtQuery>()
-            .with_response_type::<PolicyReport>(),
+            .with_response_type::<PolicyReport>()
+            .with_hidden(&[Topics, TopicConfigs]),
         Route::put("/v1/policy", Each(v1::policy::PERMISSIONS), put(v1::policy::replace_policy))
             .with_description("Replaces all rules by those of the properties file in the body.")
             .with_text_example(v1::policy::EXAMPLE)
             .with_query::<v1::dry_run::DryRun>()
-            .with_response_type::<PolicyReport>(),
+            .with_response_type::<PolicyReport>()
+            .with_hidden(&[Topics, TopicConfigs]),
         Route::delete("/v1/policy", Each(v1::policy::PERMISSIONS), delete(v1::policy::clear_policy))
             .with_description("Deletes all rules. Topics that are protected by name stay protected.")
             .with_query::<v1::dry_run::DryRun>()
-            .with_response_type::<PolicyReport>(),
+            .with_response_type::<PolicyReport>()
+            .with_hidden(&[Topics, TopicConfigs]),
         Route::put("/v1/topics/{name}/protection", Each(v1::policy::PERMISSIONS), put(v1::policy::change_topic_protection))
             .with_description("Protects a topic by name: its deletion and a lower retention are refused.")
             .with_query::<v1::dry_run::DryRun>()
@@ -381,7 +410,8 @@ fn all_routes() -> Vec<Route> {
             .mark_read_only()
             .with_body(v1::dry_run::FIELDS, v1::dry_run::EXAMPLE_BODY)
             .with_required_names(&["api", "request"])
-            .with_response_type::<v1::dry_run::PlanJson>(),
+            .with_response_type::<v1::dry_run::PlanJson>()
+            .with_hidden(&[TopicConfigs, GroupConfigs, BrokerConfigs]),
         Route::get("/v1/snapshots", SECRETS, get(v1::cluster_quorum_snapshots::list_snapshots))
             .with_read_rule(Unconfirmed)
             .with_description("The available snapshots, oldest first.")

@@ -22,6 +22,7 @@ mod fetches;
 mod golden;
 mod health;
 mod health_evidence;
+mod history_gap;
 mod hostile;
 mod http;
 mod ineffective_settings;

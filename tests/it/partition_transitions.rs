@@ -174,6 +174,7 @@ impl Replay {
             settings: &settings,
             broker_files: &Default::default(),
             version: 4,
+            past_offset: None,
             random: || RandomSource::seeded(1),
         };
         decide(&DecisionContext {

@@ -25,6 +25,7 @@ use super::{AnyResponse, EncodedResponse, ReadRequest, message};
 use crate::base::ids::{ApiKey, ConfigKind, ConfigResource};
 use crate::base::refusal::{self, Refusal};
 use crate::rules::ReadContext;
+use crate::rules::access::acls::TOPIC;
 use crate::rules::access::authorize::{AclOperation, RequestAuthorizer};
 use crate::rules::configs::config_keys::{CLIENT_METRICS, ConfigKey, GROUP};
 use crate::rules::configs::created_topic_configs::put_length;
@@ -115,7 +116,7 @@ fn resource_results(
         if let Ok(entries) = &mut describe_result
             && resource.resource_type == ConfigKind::Broker as i8
             && !*sees_all_topics
-                .get_or_insert_with(|| authorizer.may_with_all_topics(AclOperation::Describe))
+                .get_or_insert_with(|| authorizer.may_with_all(TOPIC, AclOperation::Describe))
         {
             entries.retain(|entry| !can_name_topics(&entry.name));
         }

@@ -97,7 +97,16 @@ impl ReadFixture {
     pub(super) fn read_context(&self, version: i16) -> ReadContext<'_> {
         let Self { image, quorum, caller, settings, broker_files } = self;
         let random = || RandomSource::seeded(1);
-        ReadContext { image, quorum, caller, settings, broker_files, version, random }
+        ReadContext {
+            image,
+            quorum,
+            caller,
+            settings,
+            broker_files,
+            version,
+            past_offset: None,
+            random,
+        }
     }
 
     /// The response as a client of this version decodes it.

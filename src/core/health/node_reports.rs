@@ -79,9 +79,21 @@ pub struct NodeReport {
     /// What its last request for the sizes of brokers has shown. Releases up to 0.5.0 send none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub measurement: Option<BrokerMeasurement>,
+    /// What it has of the history. Releases up to 0.8.0 send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<NodeHistory>,
     /// Its release and commit.
     #[serde(default)]
     pub version: String,
+}
+
+/// Where the history of a node begins, and where it is served.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeHistory {
+    /// The first offset that it has.
+    pub first_offset: i64,
+    /// Its `yakt.http.listeners`.
+    pub http_listeners: String,
 }
 
 impl NodeReport {

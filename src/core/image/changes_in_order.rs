@@ -13,7 +13,10 @@ use crate::records::{AccessControlEntryRecord, DelegationTokenRecord, UserScramC
 
 use super::changes_since::{ChangedObject, ObjectChange, ObjectKinds, in_order};
 use super::stamp_index::StampIndex;
-use super::{ConfigurationImage, Image, PartitionView, QuotaEntity, Quotas, Stamped, TopicView};
+use super::{
+    ConfigurationImage, Image, PartitionView, QuotaEntity, Quotas, SelectedChanges, Stamped,
+    TopicView,
+};
 
 /// Changes in the order of offsets.
 type SortedChanges<'a> = Box<dyn Iterator<Item = ObjectChange<'a>> + Send + 'a>;
@@ -37,28 +40,52 @@ impl Image {
         kinds: ObjectKinds,
         deleted_after: Option<Offset>,
     ) -> SortedChanges<'_> {
+        self.selected_changes_in_order(after_offset, kinds, deleted_after, None)
+    }
+
+    /// Works like `changes_in_order`, but a selection from this image and this offset replaces the search for topics,
+    /// partitions and configurations.
+    pub fn selected_changes_in_order<'a>(
+        &'a self,
+        after_offset: Offset,
+        kinds: ObjectKinds,
+        deleted_after: Option<Offset>,
+        selection: Option<&'a SelectedChanges>,
+    ) -> SortedChanges<'a> {
         let cluster_kinds = ObjectKinds::FEATURE | ObjectKinds::BROKER | ObjectKinds::CONTROLLER;
         let sorted_changes = |few_kinds| {
             in_order(self.changed_since(after_offset, kinds.intersection(few_kinds))).into_iter()
         };
         let mut sources: Vec<SortedChanges<'_>> = vec![Box::new(sorted_changes(cluster_kinds))];
         if kinds.has(ObjectKinds::TOPIC) {
-            let topic = |slot| TopicView::from_slot(self, slot).map(ChangedObject::Topic);
-            sources.push(self.row_changes(self.topics.sorted_creations_since(after_offset), topic));
+            let view = move |slot| TopicView::from_slot(self, slot);
+            let topic = move |slot| view(slot).map(ChangedObject::Topic);
+            let row = move |slot: &u32| Some((view(*slot)?.stamp().offset, *slot));
+            sources.push(match selection {
+                Some(it) => self.row_changes(it.topic_slots.iter().filter_map(row), topic),
+                None => self.row_changes(self.topics.sorted_creations_since(after_offset), topic),
+            });
         }
         if kinds.has(ObjectKinds::PARTITION) {
-            let partition =
-                |slot| PartitionView::from_slot(self, slot).map(ChangedObject::Partition);
-            sources.push(
-                self.row_changes(
-                    self.topics.partitions.sorted_changes_since(after_offset),
-                    partition,
-                ),
-            );
+            let view = move |slot| PartitionView::from_slot(self, slot);
+            let partition = move |slot| view(slot).map(ChangedObject::Partition);
+            let row = move |slot: &u32| Some((view(*slot)?.last_change_offset(), *slot));
+            let table = &self.topics.partitions;
+            sources.push(match selection {
+                Some(it) => self.row_changes(it.partition_slots.iter().filter_map(row), partition),
+                None => self.row_changes(table.sorted_changes_since(after_offset), partition),
+            });
         }
         let map_changes = |kind| self.changes_in_map(after_offset, kinds, kind);
-        sources
-            .extend([ObjectKinds::CONFIG, ObjectKinds::QUOTA].into_iter().filter_map(map_changes));
+        match selection.filter(|_| kinds.has(ObjectKinds::CONFIG)) {
+            Some(it) => sources.push(Box::new(it.configs.iter().filter_map(|resource| {
+                let config = self.config(resource)?;
+                let what = ChangedObject::Config(resource, config);
+                Some(ObjectChange { stamp: config.stamp(), what })
+            }))),
+            None => sources.extend(map_changes(ObjectKinds::CONFIG)),
+        }
+        sources.extend(map_changes(ObjectKinds::QUOTA));
         sources.push(Box::new(sorted_changes(ObjectKinds::PRODUCER_IDS)));
         let security_kinds = [ObjectKinds::ACL, ObjectKinds::CREDENTIAL, ObjectKinds::TOKEN];
         sources.extend(security_kinds.into_iter().filter_map(map_changes));

@@ -13,6 +13,7 @@ use crate::records::{AccessControlEntryRecord, DelegationTokenRecord, UserScramC
 use super::Image;
 use super::cluster::{BrokerRegistration, ControllerRegistration};
 use super::configs::ConfigurationImage;
+use super::deleted_access::DeletedAccess;
 use super::extra_state::{Incarnation, ProducerBlock, REPLACED_BLOCKS_MAX};
 use super::partition::Partition;
 use super::stamped_map::{QuotaEntity, Quotas};
@@ -141,8 +142,13 @@ impl ObjectKinds {
     }
 
     /// The kinds that are in `other` as well.
-    pub(super) fn intersection(self, other_kinds: Self) -> Self {
+    pub fn intersection(self, other_kinds: Self) -> Self {
         Self(self.0 & other_kinds.0)
+    }
+
+    /// The kinds that are not in `other`.
+    pub fn without(self, other_kinds: Self) -> Self {
+        Self(self.0 & !other_kinds.0)
     }
 }
 
@@ -211,6 +217,7 @@ impl DeletedObject {
 #[derive(Clone, Default)]
 pub(super) struct Tombstones {
     entries: Vector<Arc<(Stamp, DeletedObject)>>,
+    pub(super) access: DeletedAccess,
     /// The size of all their strings.
     string_bytes: usize,
     /// All tombstones with a later offset than this one are still kept.
@@ -220,11 +227,14 @@ pub(super) struct Tombstones {
 impl Tombstones {
     pub(super) fn push(&mut self, stamp: Stamp, deleted_object: DeletedObject) {
         self.string_bytes += deleted_object.size_bytes();
-        self.entries.push_back(Arc::new((stamp, deleted_object)));
+        let tombstone = Arc::new((stamp, deleted_object));
+        self.access.insert(&tombstone);
+        self.entries.push_back(tombstone);
         while self.entries.len() > TOMBSTONES_MAX || self.string_bytes > TOMBSTONES_BYTES_MAX {
             let Some(evicted_tombstone) = self.entries.pop_front() else {
                 return;
             };
+            self.access.evict(&evicted_tombstone);
             self.string_bytes -= evicted_tombstone.1.size_bytes();
             self.complete_since = self.complete_since.max(Some(evicted_tombstone.0.offset));
         }

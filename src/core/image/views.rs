@@ -27,6 +27,9 @@ impl<'a> TopicView<'a> {
     pub(super) fn from_slot(image: &'a Image, slot: u32) -> Option<Self> {
         Some(Self { image, slot, row: image.topics.get(slot)? })
     }
+    pub(super) fn slot(self) -> u32 {
+        self.slot
+    }
     /// Its id.
     #[inline]
     pub fn id(self) -> TopicId {
@@ -159,6 +162,9 @@ impl<'a> PartitionView<'a> {
     #[inline]
     pub fn stamp(self) -> Stamp {
         self.image.stamp_at_offset(self.row.last_change_offset)
+    }
+    pub(super) fn slot(self) -> u32 {
+        self.slot
     }
     pub(crate) fn last_change_offset(self) -> Offset {
         self.row.last_change_offset

@@ -263,6 +263,7 @@ impl TestCluster {
             settings,
             broker_files: &self.broker_files,
             version,
+            past_offset: None,
             random: || RandomSource::seeded(1),
         };
         DecisionContext { view, soft_state, now: *now, ticks: *ticks, random }

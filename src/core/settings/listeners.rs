@@ -163,6 +163,11 @@ impl HttpListener {
         Self { is_tls: false, host: host.to_owned(), port }
     }
 
+    /// Whether it is bound to all interfaces.
+    pub fn is_wildcard(&self) -> bool {
+        ["", "0.0.0.0", "::"].contains(&&*self.host)
+    }
+
     /// Whether only clients on this machine can connect.
     pub fn is_loopback(&self) -> bool {
         is_loopback(&self.host)

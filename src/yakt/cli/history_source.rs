@@ -132,8 +132,10 @@ pub(super) async fn node_http_client(
     settings: &Settings,
     command_config: Option<&Path>,
 ) -> Option<HttpClient> {
-    let operator = operator_client(&settings.metadata_log_dir);
-    let user = HttpClient::at(None, command_config, settings).ok();
+    let user_client = || HttpClient::at(None, command_config, settings).ok();
+    let operator =
+        operator_client(&settings.metadata_log_dir).map(|it| it.with_user(user_client()));
+    let user = user_client();
     let is_withheld = user.as_ref().is_some_and(HttpClient::withholds_login);
     if command_config.is_some() && is_withheld && operator.is_some() {
         print_warning(&format!(

@@ -130,7 +130,7 @@ impl BootstrapControllers {
                 );
                 continue;
             }
-            if ["", "0.0.0.0", "::"].contains(&&*listener.host) {
+            if listener.is_wildcard() {
                 listener.host.clone_from(&server.0);
             }
             let attempt = async {

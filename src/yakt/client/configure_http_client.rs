@@ -34,7 +34,7 @@ impl HttpClient {
         };
         let listener = listeners.map_err(anyhow::Error::msg)?.into_iter().next();
         let mut listener = listener.context("this node has no HTTP listener")?;
-        if ["", "0.0.0.0", "::"].contains(&&*listener.host) {
+        if listener.is_wildcard() {
             "localhost".clone_into(&mut listener.host);
         }
         let mut keys = match command_config {

@@ -21,7 +21,7 @@ use crate::security::operator_token::OperatorToken;
 use crate::security::{ConnectionSecurity, LoginTokenSource, own_listener};
 use crate::system::sockets::ConnectionStream;
 use yakt_core::base::ids::Endpoint;
-use yakt_core::settings::listeners::{HttpListener, join};
+use yakt_core::settings::listeners::{HttpListener, join, parse_http};
 use yakt_core::settings::sasl::LoginCredentials;
 
 /// Timeout of a connection attempt.
@@ -43,6 +43,8 @@ pub(crate) struct HttpClient {
     credentials: Option<HttpClientCredentials>,
     /// Whether each request has `consistent=false`.
     accepts_unconfirmed_state: bool,
+    /// The client whose login other nodes get, if they do not accept this one's.
+    user: Option<Box<Self>>,
 }
 
 /// How to log in, besides a certificate.
@@ -66,6 +68,8 @@ pub(crate) struct HttpStatusError {
     /// The header `Retry-After`, if it is a number of seconds.
     pub(crate) retry_after: Option<Duration>,
     why: String,
+    /// The listeners of a node that can answer the request.
+    other_nodes: Vec<HttpListener>,
 }
 
 /// The address of the listener.
@@ -82,7 +86,12 @@ impl HttpClient {
         security: ConnectionSecurity,
         credentials: Option<HttpClientCredentials>,
     ) -> Self {
-        Self { listener, security, credentials, accepts_unconfirmed_state: false }
+        Self { listener, security, credentials, accepts_unconfirmed_state: false, user: None }
+    }
+
+    /// This client of an operator, with the login for other nodes. Each node accepts only its own token.
+    pub(crate) fn with_user(self, user: Option<Self>) -> Self {
+        Self { user: user.map(Box::new), ..self }
     }
 
     /// This client, but if `is_consistent` is false, its reads need no leader, and may be outdated.
@@ -132,8 +141,44 @@ impl HttpClient {
         Ok(())
     }
 
+    /// Repeats the request at another node if the refusal names one.
     async fn send(&self, method: Method, path: &str) -> Result<Response<Incoming>> {
-        let _pending = AwaitedResponse::begin_at(self);
+        let error = match self.send_to(None, method.clone(), path).await {
+            Ok(response) => return Ok(response),
+            Err(error) => error,
+        };
+        let client = self.user.as_deref().unwrap_or(self);
+        let other_nodes =
+            error.downcast_ref().map_or(&[][..], |it: &HttpStatusError| &it.other_nodes);
+        let Some(listener) = other_nodes.iter().find(|it| client.may_follow_to(it)) else {
+            return Err(error);
+        };
+        let result = client.send_to(Some(listener), method, path).await;
+        result.with_context(|| format!("{error:#} The request at {listener} has failed too"))
+    }
+
+    /// Whether this listener protects a login as well as the client's own does, and is reached from the same machines.
+    fn may_follow_to(&self, listener: &HttpListener) -> bool {
+        let sends_login = !matches!(
+            self.credentials,
+            None | Some(HttpClientCredentials::Withheld | HttpClientCredentials::Operator(_))
+        );
+        listener.is_tls == self.listener.is_tls
+            && match listener.is_loopback() {
+                true => self.listener.is_loopback(),
+                false => listener.is_tls || !sends_login,
+            }
+    }
+
+    /// `other_node`: a listener in place of this client's own.
+    async fn send_to(
+        &self,
+        other_node: Option<&HttpListener>,
+        method: Method,
+        path: &str,
+    ) -> Result<Response<Incoming>> {
+        let listener = other_node.unwrap_or(&self.listener);
+        let _pending = AwaitedResponse::begin_at(listener);
         let separator = if path.contains('?') { '&' } else { '?' };
         let path = &if self.accepts_unconfirmed_state {
             format!("{path}{separator}consistent=false")
@@ -141,10 +186,10 @@ impl HttpClient {
             path.to_owned()
         };
         let response = match &self.credentials {
-            Some(HttpClientCredentials::Operator(directory)) => {
+            Some(HttpClientCredentials::Operator(directory)) if other_node.is_none() => {
                 self.send_as_operator(directory, method, path).await?
             }
-            _ => self.send_as_user(method, path).await?,
+            _ => self.send_as_user(listener, method, path).await?,
         };
         let status = response.status();
         if status.is_success() {
@@ -152,27 +197,34 @@ impl HttpClient {
         }
         let retry_after = response.headers().get(header::RETRY_AFTER);
         let retry_after = retry_after.and_then(|value| value.to_str().ok()?.trim().parse().ok());
-        let mut why = error_message(&read_body(response).await?);
+        let body = read_body(response).await?;
+        let mut why = error_message(&body);
         if status == StatusCode::UNAUTHORIZED && self.withholds_login() {
             why = format!(
                 "{WITHHELD_LOGIN_TEXT}. Use an https:// listener, or name the node's properties file on its host"
             );
         }
         bail!(HttpStatusError {
-            server: self.to_string(),
+            server: listener.to_string(),
+            other_nodes: other_nodes(&body),
             status,
             retry_after: retry_after.map(Duration::from_secs),
             why,
         })
     }
 
-    async fn send_as_user(&self, method: Method, path: &str) -> Result<Response<Incoming>> {
-        let stream = self.connect(&self.listener).await?;
+    async fn send_as_user(
+        &self,
+        listener: &HttpListener,
+        method: Method,
+        path: &str,
+    ) -> Result<Response<Incoming>> {
+        let stream = self.connect(listener).await?;
         let authorization = match &self.credentials {
             Some(credentials) => credentials.authorization_header().await?,
             None => None,
         };
-        let request = build_request(&self.listener, method, path, authorization.as_deref())?;
+        let request = build_request(listener, method, path, authorization.as_deref())?;
         let response = self.await_response(send_request(stream, request)).await?;
         if response.status() == StatusCode::UNAUTHORIZED
             && let Some(HttpClientCredentials::Token(tokens)) = &self.credentials
@@ -269,6 +321,13 @@ fn error_message(body: &[u8]) -> String {
         return if chars.next().is_some() { start + "…" } else { start };
     };
     json["error"].as_str().or_else(|| json["message"].as_str()).unwrap_or_default().to_owned()
+}
+
+/// The listeners that the body of an error names.
+fn other_nodes(body: &[u8]) -> Vec<HttpListener> {
+    let json: Value = serde_json::from_slice(body).unwrap_or_default();
+    let addresses = json["other_nodes"].as_array().into_iter().flatten();
+    addresses.filter_map(|address| parse_http(address.as_str()?).ok()?.pop()).collect()
 }
 
 async fn read_body(response: Response<Incoming>) -> Result<Vec<u8>> {

@@ -36,8 +36,8 @@ use yakt_core::base::ids::{ApiKey, BrokerId, Epoch, Offset};
 use yakt_core::base::locks::lock;
 use yakt_core::base::time_and_random::{Clock, Ticks};
 use yakt_core::health::{
-    self, EVIDENCE_WAIT_MS_MAX, FIRST_RESPONSE_WAIT_MS_MAX, HealthAssessment, NodeReport, NoteKind,
-    PartitionProblems, ProblemKind, REPORT_AGE_MS_MAX, RecentEvents,
+    self, EVIDENCE_WAIT_MS_MAX, FIRST_RESPONSE_WAIT_MS_MAX, HealthAssessment, NodeHistory,
+    NodeReport, NoteKind, PartitionProblems, ProblemKind, REPORT_AGE_MS_MAX, RecentEvents,
 };
 use yakt_core::observations::NodeObservations;
 use yakt_core::rules::Caller;
@@ -64,6 +64,9 @@ const NODES_MAX: usize = 100;
 /// The release and commit of each controller that has reported lately, by node id.
 pub(crate) type ControllerVersions = BTreeMap<i32, String>;
 
+/// The history of each controller that has reported lately, by node id.
+pub(crate) type ControllerHistories = BTreeMap<i32, NodeHistory>;
+
 /// What a response has under [`HEALTH_TAG`].
 #[derive(Serialize, Deserialize)]
 pub(crate) struct HealthAnswer {
@@ -74,6 +77,9 @@ pub(crate) struct HealthAnswer {
     /// Without a leader, no response of Kafka's names the voters.
     #[serde(default)]
     pub(crate) voters: VoterAddresses,
+    /// Only for other controllers.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    histories: ControllerHistories,
 }
 
 /// The host and port of each voter, by node id; `None`: the address is not known.
@@ -112,6 +118,8 @@ struct HealthState {
     leader_searches: LeaderSearches,
     /// The versions in the last answer of a leader, and when it came.
     leader_versions: Option<(Ticks, ControllerVersions)>,
+    /// The histories in the last answer of a leader, and when it came.
+    leader_histories: Option<(Ticks, ControllerHistories)>,
     /// The result of the last exchange.
     latest_health: Option<ExchangedHealth>,
     /// The term in which this node leads, and since when.
@@ -343,10 +351,14 @@ impl HealthMonitor {
             }
         };
         let body = tokio::time::timeout(LEADER_TIMEOUT, response).await.ok().and_then(Result::ok);
-        let Some(HealthAnswer { assessment, versions, .. }) = body.and_then(decode_health) else {
+        let Some(HealthAnswer { assessment, versions, histories, .. }) =
+            body.and_then(decode_health)
+        else {
             return self.run_evaluation(|this| this.evaluate(true)).await;
         };
-        lock(&self.state).leader_versions = Some((self.clock.ticks(), versions));
+        let mut state = lock(&self.state);
+        state.leader_versions = Some((self.clock.ticks(), versions));
+        state.leader_histories = Some((self.clock.ticks(), histories));
         assessment
     }
 
@@ -429,8 +441,45 @@ impl HealthMonitor {
         assessment.hide_from(&view);
         let ids = state.quorum.voters.iter().map(|voter| voter.id);
         let voters = ids.map(|id| (id.0, voter_address(&view, id))).collect();
-        let answer = HealthAnswer { assessment, versions: self.controller_versions(), voters };
+        let histories =
+            if caller.is_trusted() { self.reported_histories() } else { BTreeMap::new() };
+        let versions = self.controller_versions();
+        let answer = HealthAnswer { assessment, versions, voters, histories };
         serde_json::to_vec(&answer).ok().map(Bytes::from)
+    }
+
+    /// The histories that the leader knows. A follower without a recent answer asks for them.
+    pub(crate) async fn controller_histories(&self, leader: &LeaderRouter) -> ControllerHistories {
+        if !leader.is_leader_remote() {
+            return self.reported_histories();
+        }
+        let recent_histories = || {
+            let histories = lock(&self.state).leader_histories.clone();
+            histories.filter(|(time, _)| self.clock.ticks().ms_since(*time) <= REPORT_AGE_MS_MAX)
+        };
+        if recent_histories().is_none() {
+            self.ask_once(leader).await;
+        }
+        recent_histories().map(|(_, histories)| histories).unwrap_or_default()
+    }
+
+    /// The history of this node, and those that the others have reported to it lately.
+    fn reported_histories(&self) -> ControllerHistories {
+        let (now, own_history) = (self.clock.ticks(), self.local_history());
+        let state = lock(&self.state);
+        let reports = state.node_conditions.values();
+        let reports = reports.filter(|(time, _)| now.ms_since(*time) <= REPORT_AGE_MS_MAX);
+        let histories = reports.filter_map(|(_, it)| Some((it.node_id, it.history.clone()?)));
+        histories.chain(own_history.map(|it| (self.settings.node_id.0, it))).collect()
+    }
+
+    fn local_history(&self) -> Option<NodeHistory> {
+        let state = Arc::clone(&self.published_state.borrow());
+        // An empty log begins at offset 0, and has nothing.
+        let history = state.log.history().filter(|_| state.log.end() > 0)?;
+        let listeners = self.settings.yakt_http_listeners.iter().map(ToString::to_string);
+        let http_listeners = Vec::from_iter(listeners).join(",");
+        Some(NodeHistory { first_offset: history.first_offset(), http_listeners })
     }
 
     /// The version of this node, and those that it has heard of lately from the others or from its leader.

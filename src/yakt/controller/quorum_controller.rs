@@ -346,6 +346,7 @@ impl ActiveController<'_> {
             settings: &self.node.settings,
             broker_files: &self.node.broker_files,
             version,
+            past_offset: None,
             random: random_source,
         };
         DecisionContext {

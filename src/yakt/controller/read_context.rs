@@ -14,5 +14,14 @@ pub fn view<'a>(
 ) -> ReadContext<'a> {
     let PublishedState { image, quorum, broker_files, .. } = published_state;
     let random = random_source;
-    ReadContext { image, quorum, caller, settings, broker_files, version, random }
+    ReadContext {
+        image,
+        quorum,
+        caller,
+        settings,
+        broker_files,
+        version,
+        past_offset: None,
+        random,
+    }
 }

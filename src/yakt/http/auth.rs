@@ -2,6 +2,8 @@
 
 pub(super) mod authentication;
 pub(super) mod authorization;
+pub(super) mod hidden_kinds;
+pub(super) mod login;
 pub(super) mod reader_rights;
 mod rights_changes;
-mod visible_changes;
+pub(super) mod visible_changes;

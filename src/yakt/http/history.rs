@@ -7,6 +7,7 @@ pub(super) mod committed_log;
 pub(super) mod deleted_names;
 pub(super) mod diff;
 mod event_summary;
+mod history_gap;
 pub(super) mod log_index;
 pub(super) mod node_lag;
 mod previous_values;

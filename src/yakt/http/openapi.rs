@@ -8,11 +8,12 @@ use axum::Extension;
 use axum::middleware;
 use axum::response::Response;
 use serde_json::{Map, Value, json};
-use utoipa::ToSchema;
 use utoipa::openapi::RefOr;
 use utoipa::openapi::schema::Schema;
+use utoipa::{PartialSchema, ToSchema};
 
 use super::auth::authorization::RouteAccess;
+use super::auth::hidden_kinds::{HiddenJson, HiddenKind, RouteKinds};
 use super::csv_format::CsvFormat;
 use super::legacy::record_json::RecordShape;
 use super::legacy::record_schemas;
@@ -48,6 +49,8 @@ pub(super) struct Route {
     is_read_only: bool,
     /// Whether its response is also available as CSV.
     has_csv: bool,
+    /// Whether its response can leave something out for lack of a right.
+    has_hidden_kinds: bool,
     /// The schema of a body in JSON, and an example.
     json_body: Option<(Value, &'static str)>,
     /// An example of a body that is plain text.
@@ -101,6 +104,7 @@ impl Route {
             required_names: &[],
             is_read_only: method == "get",
             has_csv: false,
+            has_hidden_kinds: false,
             json_body: None,
             text_body_example: None,
             response: RouteResponse::Bytes("text/plain"),
@@ -184,6 +188,15 @@ impl Route {
             parameters: self.parameters.clone(),
         }
     }
+    /// Names the kinds that the response leaves out if the caller may not see them. It follows `with_csv_format`.
+    pub(super) fn with_hidden(mut self, kinds: &'static [HiddenKind]) -> Self {
+        let kinds = Arc::new(RouteKinds { kinds, shows_changes: self.access == super::CHANGES });
+        self.handler = self
+            .handler
+            .layer(middleware::from_fn_with_state(kinds, RouteKinds::name_hidden_kinds));
+        self.has_hidden_kinds = true;
+        self
+    }
     /// Adds CSV as a format of the response.
     pub(super) fn with_csv_format(mut self, format: &'static CsvFormat) -> Self {
         self.handler =
@@ -233,7 +246,7 @@ impl Route {
         match self.access {
             _ if self.query_check().is_v1_route => v1,
             RouteAccess::Nothing | RouteAccess::OptionalLogin => monitoring,
-            RouteAccess::Cluster(..) | RouteAccess::Each(_) => original,
+            RouteAccess::Login | RouteAccess::Cluster(..) | RouteAccess::Each(_) => original,
         }
     }
 
@@ -333,6 +346,12 @@ pub(super) fn openapi_document(routes: &[Route]) -> Value {
         }
     }
     schemas.insert("Error".to_owned(), error_schema());
+    schemas.insert(HiddenJson::name().into_owned(), json!(HiddenJson::schema()));
+    let hidden = json!({
+        "type": "array",
+        "items": schemas::reference(&HiddenJson::name()),
+        "description": "The kinds that are left out where the user lacks a permission; absent if it sees everything.",
+    });
     let query_warnings = json!({
         "type": "array",
         "items": {"type": "string"},
@@ -357,6 +376,9 @@ pub(super) fn openapi_document(routes: &[Route]) -> Value {
         let (schema_name, _) = &parts[0];
         if route.query_check().is_v1_route {
             add_property(schema_name, query_warnings::FIELD, &query_warnings);
+            if route.has_hidden_kinds {
+                add_property(schema_name, query_warnings::HIDDEN_FIELD, &hidden);
+            }
         } else if !route.is_read_only {
             add_property(schema_name, "warning", &write_warning);
         }
@@ -399,6 +421,11 @@ fn error_schema() -> Value {
         "properties": {
             "error": {"type": "string", "description": "The cause, as a sentence."},
             "outcome": {"type": "string", "enum": ["unknown", "written"]},
+            "other_nodes": {
+                "type": "array",
+                "items": {"type": "string"},
+                "description": "The listeners of a node that has the part of the history that this one lacks.",
+            },
             "oldest": {
                 "type": "object",
                 "description": "The oldest available state of this node, if an older one was \

@@ -68,7 +68,7 @@ impl ParameterKind {
                 {"type": "integer", "minimum": 0, "maximum": 99_999_999_999_i64},
                 {"type": "string", "pattern": "^-[0-9]{1,9}[smhd]$"},
                 {"type": "string", "format": "date-time"},
-                {"type": "string", "examples": ["10 min ago", "yesterday", "2026-12-26 06:14", "@1798265640"]},
+                {"type": "string", "examples": ["10 min ago", "yesterday", "2026-12-26 06:14", "@1798265640", "131-0-131-7"]},
             ]}),
             Self::Schema(schema) => serde_json::from_str(schema).expect("schemas are JSON"),
         }

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::http::{HeaderValue, Request, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Request, StatusCode, header};
 use futures::FutureExt;
 use futures::future::Shared;
 use tokio::time::{Instant, sleep, timeout};
@@ -87,12 +87,8 @@ impl ReadConfirmations {
         if !requested.unwrap_or_else(|| needs_confirmation(context, rule, request)) {
             return Ok(());
         }
-        // A browser's EventSource never reconnects after an error status. The stream has an event for the warning.
-        let is_event_source = request.uri().path() == "/v1/watch"
-            && request
-                .headers()
-                .get(header::ACCEPT)
-                .is_some_and(|value| value == "text/event-stream");
+        let is_event_source =
+            request.uri().path() == "/v1/watch" && is_event_source(request.headers());
         copy_head(request);
         let result = timeout(CONFIRMATION_TIMEOUT, self.join_next(context)).await;
         match result.unwrap_or_else(|_| Err(NO_ANSWER.to_owned())) {
@@ -124,6 +120,11 @@ impl ReadConfirmations {
         };
         lock(&self.next).get_or_insert_with(begin).clone()
     }
+}
+
+/// A browser's EventSource never reconnects after an error status, so its stream has an event for the warning.
+pub(super) fn is_event_source(headers: &HeaderMap) -> bool {
+    headers.get(header::ACCEPT).is_some_and(|value| value == "text/event-stream")
 }
 
 /// Makes a request independent of its connection's read buffer. While a request waits with a part of it, hyper takes a new one.

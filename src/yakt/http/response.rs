@@ -16,6 +16,7 @@ use tokio::sync::{Semaphore, mpsc};
 use yakt_core::base::ids::{Offset, Stamp};
 use yakt_core::base::refusal::Refusal;
 use yakt_core::image::Image;
+use yakt_core::settings::listeners::HttpListener;
 
 /// The end offset of the state in a response.
 pub(super) const OFFSET: HeaderName = HeaderName::from_static("yakt-offset");
@@ -194,6 +195,8 @@ pub(crate) struct HttpError {
     written_offset: Option<Offset>,
     /// The requested state is too old. This is the oldest one.
     oldest_state_stamp: Option<Stamp>,
+    /// The listeners of a node that can answer the request.
+    other_nodes: Vec<String>,
 }
 
 impl HttpError {
@@ -205,6 +208,7 @@ impl HttpError {
             is_permission_denied: false,
             written_offset: None,
             oldest_state_stamp: None,
+            other_nodes: Vec::new(),
         }
     }
     /// 400.
@@ -218,6 +222,13 @@ impl HttpError {
             oldest_state.offset
         );
         Self { oldest_state_stamp: Some(oldest_state), ..Self::new(StatusCode::GONE, text) }
+    }
+    pub(super) fn is_history_deleted(&self) -> bool {
+        self.oldest_state_stamp.is_some()
+    }
+    /// Names the listeners at which a client can repeat the request.
+    pub(super) fn with_other_nodes(self, listeners: impl Iterator<Item = HttpListener>) -> Self {
+        Self { other_nodes: listeners.map(|listener| listener.to_string()).collect(), ..self }
     }
     /// The sentences of the error.
     pub(super) fn into_message(self) -> String {
@@ -269,6 +280,9 @@ impl IntoResponse for HttpError {
             }
             (None, StatusCode::GATEWAY_TIMEOUT) => {
                 json!({ "error": self.message, "outcome": "unknown" })
+            }
+            _ if !self.other_nodes.is_empty() => {
+                json!({ "error": self.message, "other_nodes": self.other_nodes })
             }
             _ => json!({ "error": self.message }),
         };

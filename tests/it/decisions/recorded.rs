@@ -123,6 +123,7 @@ impl Step {
                 settings: &recorded_settings(),
                 broker_files: &Default::default(),
                 version: self.version,
+                past_offset: None,
                 random: || RandomSource::seeded(1),
             },
             soft_state: &LeaderSoftState::begin(image, Ticks(0)),

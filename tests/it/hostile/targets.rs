@@ -226,6 +226,7 @@ fn with_decision_context(version: i16, decide: impl FnOnce(&DecisionContext<'_>)
             quorum: &quorum,
             caller: &Caller::internal(),
             settings: &settings,
+            past_offset: None,
             broker_files: &Default::default(),
             version,
             random: || RandomSource::seeded(1),

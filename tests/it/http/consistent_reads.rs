@@ -14,7 +14,7 @@ use yakt::internals::http::HttpContext;
 use super::client::{Client, TIMEOUT};
 use super::node::{NoLeader, Node, follower_context, start_server};
 
-const LEADERLESS_ROUTES: [&str; 10] = [
+const LEADERLESS_ROUTES: [&str; 11] = [
     "/get_node_info",
     "/healthz",
     "/metrics",
@@ -24,6 +24,7 @@ const LEADERLESS_ROUTES: [&str; 10] = [
     "/v1/quorum",
     "/v1/snapshots",
     "/v1/snapshots/0-0",
+    "/v1/login",
     "/v1/time",
 ];
 

@@ -72,8 +72,18 @@ impl Node {
 
     /// Has a request decided as if it had come by frame, and waits until it is committed.
     pub(super) async fn submit_write<R: WriteRequest>(&self, request: R, version: i16) {
+        self.submit_write_as(Caller::internal(), request, version).await;
+    }
+
+    /// Works like `submit_write`, but for this caller.
+    pub(super) async fn submit_write_as<R: WriteRequest>(
+        &self,
+        caller: Caller,
+        request: R,
+        version: i16,
+    ) {
         let api = ApiKey::try_from(R::KEY).expect("a request has an API");
-        let (caller, source) = (Arc::new(Caller::internal()), ChangeSource::Kafka(api));
+        let (caller, source) = (Arc::new(caller), ChangeSource::Kafka(api));
         let reply = self.context.mailbox.submit(erase(request), caller, source, version);
         let request_result = reply.await.expect("the controller runs");
         let refusal = request_result.result.err().map(|(refusal, _)| refusal);

@@ -1,6 +1,8 @@
 //! Each user follows the changes that it may describe, and no others.
 
 mod cost;
+mod hidden;
+mod past;
 
 use std::collections::BTreeMap;
 
@@ -185,7 +187,9 @@ async fn listed_objects(node: &Node, user: &str, topics: &[&str]) -> Vec<String>
     for row in rows("/v1/partitions", "partitions").await {
         objects.push(format!("partition {}-{}", row["topic"].as_str().unwrap(), row["partition"]));
     }
-    for kind in ["broker", "acl", "quota"] {
+    // Metadata shows the broker to every user.
+    objects.push("broker".to_owned());
+    for kind in ["acl", "quota"] {
         let field = format!("{kind}s");
         objects.extend(rows(&format!("/v1/{field}"), &field).await.iter().map(|_| kind.to_owned()));
     }
@@ -304,7 +308,7 @@ async fn mirrors_equal_the_lists_for_many_seeds() {
 #[tokio::test]
 async fn history_has_only_what_the_user_may_describe() {
     let node = start_node(&["ann"], "").await;
-    for topic in ["seen", "hidden"] {
+    for topic in ["seen", "secret"] {
         create_topic(&node, topic).await;
         node.submit_write(requests::set_config_request(TOPIC, topic, "retention.ms", "4712"), 1)
             .await;
@@ -322,7 +326,7 @@ async fn history_has_only_what_the_user_may_describe() {
         (Describe, Some("seen"), &["seen"]),
         (DescribeConfigs, Some("seen"), &["seen", "retention.ms"]),
         (Describe, None, &["seen", "retention.ms", "User:root", "broker 1"]),
-        (Alter, None, &["seen", "retention.ms", "User:root", "broker 1", "hidden"]),
+        (Alter, None, &["seen", "retention.ms", "User:root", "broker 1", "secret"]),
     ];
     for (operation, topic, expected_words) in steps {
         allow_operation(&node, "ann", operation, topic).await;
@@ -401,9 +405,9 @@ async fn user_of_a_topic_gets_the_defaults_of_topics_and_no_other_key_of_brokers
 #[tokio::test]
 async fn stored_state_names_topics_only_to_a_user_who_may_describe_all() {
     let node = start_node(&["ann"], "").await;
-    create_topic(&node, "hidden").await;
+    create_topic(&node, "covert").await;
     let headers = [("Authorization", &*basic_auth("root", "r"))];
-    let rules = "keep.topics=hidden\nkeep.protect=true\n";
+    let rules = "keep.topics=covert\nkeep.protect=true\n";
     assert_eq!(
         send_raw_request(node.address(), "PUT", "/v1/policy", &headers, rules).await.status,
         200
@@ -413,14 +417,14 @@ async fn stored_state_names_topics_only_to_a_user_who_may_describe_all() {
         for broker in ["default", "1"] {
             text += &get(&node, "ann", &format!("/v1/brokers/{broker}/configs")).await.to_string();
         }
-        text.matches("hidden").count()
+        text.matches("covert").count()
     };
     allow_operation(&node, "ann", DescribeConfigs, None).await;
     assert_eq!(count_names().await, 0);
     allow_operation(&node, "ann", Describe, Some("*")).await;
     assert!(count_names().await >= 4);
     node.submit_write(
-        requests::create_acl_request((TOPIC, "hidden"), "User:ann", Describe as i8, DENY),
+        requests::create_acl_request((TOPIC, "covert"), "User:ann", Describe as i8, DENY),
         3,
     )
     .await;
@@ -492,12 +496,9 @@ async fn revoked_user_gets_nothing_from_an_open_stream_or_a_waiting_poll() {
             false => delete_acls(&node, "User:ann", None).await,
         }
         let response = poll.read_until("the end").await;
-        let expected = if revokes_password {
-            "HTTP/1.1 401"
-        } else {
-            r#""full":true,"more":false,"changes":[]"#
-        };
-        assert!(response.contains(expected), "{response}");
+        let expected =
+            if revokes_password { "HTTP/1.1 401" } else { r#""full":true,"more":false,"# };
+        assert!(response.contains(expected) && !response.contains("\"key\""), "{response}");
         create_topic(&node, "later").await;
         assert!(!stream.read_until("later").await.contains("later"));
     }

@@ -290,6 +290,7 @@ impl Fakes {
             settings: &self.settings,
             broker_files: &published_state.broker_files,
             version,
+            past_offset: None,
             random: || RandomSource::seeded(1),
         };
         let (soft_state, random) = (LeaderSoftState::default(), RandomSource::seeded(1));

@@ -268,6 +268,7 @@ ROUTES = {
     "GET /v1/watch": [Form(waits=True), Form({"topic": t.NAME}, name="of one topic", waits=True)],
     "GET /v1/diff": [Form({"from": t.Fact(lambda facts: facts.end_offset // 2)})],
     "GET /v1/timeline": READ_ONLY,
+    "GET /v1/login": READ_ONLY,
     "GET /v1/time": [Form({"text": "yesterday"})],
     "GET /v1/quorum": READ_ONLY,
     "GET /v1/cluster": READ_ONLY,

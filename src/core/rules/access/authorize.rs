@@ -3,7 +3,8 @@
 //!
 //! 1. Super users may do everything.
 //! 2. An entry that denies takes precedence over entries that allow.
-//! 3. A resource without entries is allowed if `allow.everyone.if.no.acl.found` is set.
+//! 3. A resource without entries is allowed if `allow.everyone.if.no.acl.found` is set. For a response that shows the
+//!    past, no entry of the resource may have been deleted since, because Kafka would not have shown it at that time.
 //! 4. Nothing else is allowed.
 //!
 //! Nothing is checked without an authorizer, or for a trusted caller ([`Caller::is_trusted`]). Each result is
@@ -22,11 +23,11 @@ use kafka_protocol::error::ResponseError;
 
 use super::acls::{self, ALL, ALLOW, CLUSTER_NAME, DENY};
 use super::omitted_authorizer;
-use crate::base::ids::ApiKey;
 use crate::base::ids::address_range::AddressRange;
+use crate::base::ids::{ApiKey, Offset};
 use crate::base::refusal::Refusal;
-use crate::image::Image;
 use crate::image::acls::{LITERAL, WILDCARD};
+use crate::image::{Image, NamePatterns};
 use crate::records::AccessControlEntryRecord;
 use crate::rules::{Caller, ReadContext};
 use crate::settings::Settings;
@@ -184,6 +185,8 @@ pub struct RequestAuthorizer<'a> {
     mode: AuthorizerMode,
     /// The caller's address, if its host is one.
     address: Option<IpAddr>,
+    /// See [`ReadContext::past_offset`].
+    past_offset: Option<Offset>,
     counts: authorizer_log::AuthorizationCounts,
 }
 
@@ -214,7 +217,7 @@ enum AuthorizerMode {
 impl<'a> RequestAuthorizer<'a> {
     /// For the caller of this request, with the ACLs of this state.
     pub fn of(view: &ReadContext<'a>, api: ApiKey) -> Self {
-        let ReadContext { image, settings, caller, .. } = *view;
+        let ReadContext { image, settings, caller, past_offset, .. } = *view;
         let mode = if omitted_authorizer::is_omitted(settings, image) && !caller.is_trusted() {
             AuthorizerMode::Omitted
         } else if !settings.authorizer_is_set || caller.is_trusted() {
@@ -229,7 +232,7 @@ impl<'a> RequestAuthorizer<'a> {
             _ => caller.host.parse::<IpAddr>().ok().map(|address| address.to_canonical()),
         };
         let counts = authorizer_log::AuthorizationCounts::default();
-        Self { image, settings, caller, api, mode, address, counts }
+        Self { image, settings, caller, api, mode, address, past_offset, counts }
     }
 
     /// Whether everything is allowed.
@@ -317,16 +320,33 @@ impl<'a> RequestAuthorizer<'a> {
         allow_entries.into_iter().any(is_not_denied)
     }
 
-    /// Whether the caller may do this with each topic, whatever its name and the ACLs of other users are.
-    pub fn may_with_all_topics(&self, operation: AclOperation) -> bool {
+    /// Whether the caller may do this with each resource of a type, whatever its name and the ACLs of other users are.
+    pub fn may_with_all(&self, resource_type: i8, operation: AclOperation) -> bool {
         if self.mode != AuthorizerMode::ByAcls {
             return self.allows_everything();
         }
         let entries =
-            || self.own_entries(acls::TOPIC).filter(|it| self.is_subject_of(it, operation));
+            || self.own_entries(resource_type).filter(|it| self.is_subject_of(it, operation));
         entries().all(|entry| entry.permission_type != DENY)
             && entries()
                 .any(|entry| entry.pattern_type == LITERAL && entry.resource_name == WILDCARD)
+    }
+
+    /// Names that include each resource of this type with which the caller may do one of these operations; `None`: it
+    /// can be any resource.
+    pub fn allowed_names(
+        &self,
+        resource_type: i8,
+        operations: &[AclOperation],
+    ) -> Option<NamePatterns> {
+        if self.mode != AuthorizerMode::ByAcls || self.settings.allow_everyone_if_no_acl_found {
+            return None;
+        }
+        let allows = |entry: &&AccessControlEntryRecord| {
+            entry.permission_type == ALLOW
+                && operations.iter().any(|operation| self.is_subject_of(entry, *operation))
+        };
+        NamePatterns::of_acls(self.own_entries(resource_type).filter(allows))
     }
 
     /// Whether this entry allows or denies the caller this operation on its resources.
@@ -407,8 +427,12 @@ impl<'a> RequestAuthorizer<'a> {
         if let Some(entry) = allow_entry {
             return MatchingRule::Entry(entry);
         }
+        let (resource_type, name) = (resource.resource_type(), resource.name());
+        // The cluster is no object of the past: a right on it is one on the present cluster.
+        let past_offset = self.past_offset.filter(|_| resource != AclResource::Cluster);
         if self.settings.allow_everyone_if_no_acl_found
-            && !self.image.has_acl_on(resource.resource_type(), resource.name())
+            && !self.image.has_acl_on(resource_type, name)
+            && !past_offset.is_some_and(|it| self.image.may_have_lost_acl(resource_type, name, it))
         {
             MatchingRule::DefaultAllow
         } else {

@@ -280,7 +280,7 @@ async fn fetch_status(
     let brokers = brokers.brokers.iter().filter(|broker| !voters.contains(&broker.broker_id));
     status.brokers = brokers.map(|broker| (broker.broker_id, broker.is_fenced)).collect();
     count_partitions(&mut client, &mut status).await?;
-    let HealthAnswer { assessment, versions, voters } =
+    let HealthAnswer { assessment, versions, voters, .. } =
         health.with_context(|| format!("{UNKNOWN_HEALTH}: the controller {TOO_OLD}"))?;
     Ok(ClusterStatus { versions, voters, ..status }.with_health(assessment))
 }

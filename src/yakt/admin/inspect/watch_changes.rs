@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::BytesMut;
+use hyper::Response;
 use hyper::body::Incoming;
-use hyper::{Response, StatusCode};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
@@ -84,8 +84,8 @@ impl HttpClient {
                 sleep(RECONNECT_DELAY).await;
                 match self.open_event_stream(query, last_id.as_deref()).await {
                     Ok(response) => break response.into_body(),
-                    // It need not be final: a node that starts does not know its users yet.
-                    Err(error) if !has_reported_refusal && is_access_refusal(&error) => {
+                    // It need not be final: a node that starts does not know its users or its leader yet.
+                    Err(error) if !has_reported_refusal && error.is::<HttpStatusError>() => {
                         has_reported_refusal = true;
                         on_event(WatchEvent::Warning(format!("{error:#}")))?;
                     }
@@ -149,11 +149,6 @@ impl HttpClient {
         let after = after.map_or_else(String::new, |after| format!("after={after}&"));
         self.get(&format!("/v1/watch?{after}{}", query.parameters)).await
     }
-}
-
-fn is_access_refusal(error: &anyhow::Error) -> bool {
-    let refusals = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
-    error.downcast_ref::<HttpStatusError>().is_some_and(|it| refusals.contains(&it.status))
 }
 
 /// Passes events to `on_event`, and returns the reason why the stream ended.

@@ -228,6 +228,7 @@ impl HealthMonitor {
             measurement,
             has_answered_fetch: false,
             searching_brokers: Vec::new(),
+            history: self.local_history(),
             version: RELEASE_AND_COMMIT.to_owned(),
             foreign_brokers: foreign_brokers.into_iter().map(|(id, name)| (id.0, name)).collect(),
         }

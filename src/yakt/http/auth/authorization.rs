@@ -7,18 +7,18 @@
 use std::sync::{Arc, OnceLock};
 
 use axum::extract::{Request, State};
-use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
 use super::authentication::{HttpAuthenticator, MatchedCredential, UserLogin};
+use super::login::{LoginMethod, ask_for_login, password_challenge};
 use crate::controller::read_context::view;
 use crate::feed::PublishedState;
 use crate::http::response::{AccessRefusal, HttpError};
 use crate::http::{HttpContext, deferred_response};
 use yakt_core::api::yakt_only::check_permission;
-use yakt_core::base::ids::{ApiKey, Millis, NO_BROKER, is_loopback};
+use yakt_core::base::ids::{ApiKey, Millis, NO_BROKER, Offset};
 use yakt_core::base::metrics::LoginFailure;
 use yakt_core::image::Image;
 use yakt_core::rules::access::authorize::{AclOperation, AclResource};
@@ -34,6 +34,8 @@ pub(crate) enum RouteAccess {
     Nothing,
     /// It needs no login, but a caller that logs in may see more.
     OptionalLogin,
+    /// A login where the cluster requires one, and no permission.
+    Login,
     /// The permission for the Kafka API of this name: this operation on the cluster.
     Cluster(ApiKey, AclOperation),
     /// Permissions for each resource in the request, which are checked by the handler, or by the decision on
@@ -46,6 +48,7 @@ impl RouteAccess {
     pub(crate) fn required_permission(self) -> Option<String> {
         let permission = match self {
             Self::Nothing | Self::OptionalLogin => return None,
+            Self::Login => "none".to_owned(),
             Self::Cluster(_, operation) => format!("{operation:?} on the cluster"),
             Self::Each(permission) => permission.to_owned(),
         };
@@ -76,7 +79,7 @@ impl ConnectionInfo {
     }
 
     /// Whether a password cannot be read on its way.
-    fn protects_passwords(&self) -> bool {
+    pub(super) fn protects_passwords(&self) -> bool {
         self.listener.is_tls || self.listener.is_loopback()
     }
 }
@@ -85,7 +88,7 @@ impl ConnectionInfo {
 enum Identity {
     Anonymous,
     Operator,
-    User(UserLogin),
+    User(UserLogin, LoginMethod),
 }
 
 /// The caller of a request.
@@ -103,6 +106,11 @@ pub(crate) struct HttpCaller {
     may_write_after_login: bool,
     /// Whether the caller may read the credentials of others.
     may_read_secrets: bool,
+    pub(super) login_method: LoginMethod,
+    /// Whether the connection protects a password.
+    pub(super) accepts_passwords: bool,
+    /// The last offset of the past state that the request reads, if it reads one.
+    past_offset: OnceLock<Offset>,
 }
 
 impl HttpCaller {
@@ -123,15 +131,20 @@ impl HttpCaller {
             may_write: accepts_writes(false),
             may_write_after_login: accepts_writes(true),
             may_read_secrets,
+            login_method: LoginMethod::None,
+            accepts_passwords: connection_info.protects_passwords(),
+            past_offset: OnceLock::new(),
         };
         match identity {
             Identity::Operator => Self {
                 caller: Caller::operator(host),
                 may_write: settings.takes_operator_writes(),
                 may_read_secrets: true,
+                login_method: LoginMethod::Operator,
                 ..anonymous
             },
-            Identity::User(UserLogin { principal, credential }) => Self {
+            Identity::User(UserLogin { principal, credential }, login_method) => Self {
+                login_method,
                 caller: Caller { authenticated: true, ..named_caller(&principal, host) },
                 credential,
                 may_write: accepts_writes(true),
@@ -169,7 +182,14 @@ impl HttpCaller {
         state: &'a PublishedState,
         settings: &'a Settings,
     ) -> ReadContext<'a> {
-        view(state, settings, &self.caller, 0)
+        let past_offset = self.past_offset.get().copied();
+        ReadContext { past_offset, ..view(state, settings, &self.caller, 0) }
+    }
+
+    /// Makes all further checks of this request those for a past state with this end offset.
+    pub(in crate::http) fn read_past_state(&self, end_offset: Offset) {
+        let past_offset = *self.past_offset.get_or_init(|| end_offset - 1);
+        debug_assert_eq!(past_offset, end_offset - 1, "a request reads one past state");
     }
 
     /// Refuses all but the operator on a node that falls under the rule of [`omitted_authorizer`]. The fault is this
@@ -240,8 +260,7 @@ impl AuthLayer {
         let connection_info = request.extensions().get::<Arc<ConnectionInfo>>().cloned();
         let connection_info =
             connection_info.unwrap_or_else(|| Arc::new(ConnectionInfo::loopback()));
-        let asks_for_password =
-            connection_info.protects_passwords() || is_tunnelled(request.headers());
+        let challenge = password_challenge(&connection_info, request.headers());
         let (response, can_log_in) =
             layer.handle_request(&connection_info, request, next_handler).await;
         deferred_response::map(response, move |mut response| {
@@ -250,7 +269,7 @@ impl AuthLayer {
                 Some(AccessRefusal(reason))
                     if can_log_in || response.status() == StatusCode::UNAUTHORIZED =>
                 {
-                    ask_for_login(&reason, &connection_info, asks_for_password)
+                    ask_for_login(&reason, &connection_info, challenge)
                 }
                 _ => response,
             }
@@ -310,14 +329,20 @@ impl AuthLayer {
                 return Err(HttpError::new(StatusCode::FORBIDDEN, text));
             }
             let login = self.authenticator.authenticate_header(context, header, host).await;
-            return login.map(Identity::User);
+            return login.map(|login| {
+                let is_token = matches!(login.credential, MatchedCredential::SignedToken(_));
+                Identity::User(
+                    login,
+                    if is_token { LoginMethod::Token } else { LoginMethod::Password },
+                )
+            });
         }
         match connection_info.certificate_principal.get() {
             None => Ok(Identity::Anonymous),
-            Some(Ok(principal)) => Ok(Identity::User(UserLogin {
-                principal: principal.clone(),
-                credential: MatchedCredential::Fixed,
-            })),
+            Some(Ok(principal)) => {
+                let (principal, credential) = (principal.clone(), MatchedCredential::Fixed);
+                Ok(Identity::User(UserLogin { principal, credential }, LoginMethod::Certificate))
+            }
             Some(Err(reason)) => {
                 context.metrics.login_failed(LoginFailure::Credentials);
                 let text =
@@ -334,7 +359,9 @@ impl AuthLayer {
         let state = self.context.current_state();
         let shows_only_status = matches!(
             self.access,
-            RouteAccess::OptionalLogin | RouteAccess::Cluster(ApiKey::DescribeQuorum, _)
+            RouteAccess::OptionalLogin
+                | RouteAccess::Login
+                | RouteAccess::Cluster(ApiKey::DescribeQuorum, _)
         );
         if !shows_only_status {
             client.check_authorizer_is_not_omitted(&state, &self.context.settings)?;
@@ -347,38 +374,4 @@ impl AuthLayer {
             AclResource::Cluster,
         )?)
     }
-}
-
-/// Whether the client has connected to its own machine, as with `kubectl port-forward` or a published port.
-fn is_tunnelled(headers: &HeaderMap) -> bool {
-    let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()?.parse().ok());
-    host.is_some_and(|host: Authority| is_loopback(host.host().trim_matches(['[', ']'])))
-}
-
-/// The status 401, with the ways to get in. Without `asks_for_password` a browser shows no dialog, into which a user
-/// would type a password that then crosses the network unencrypted.
-fn ask_for_login(
-    reason: &str,
-    connection_info: &ConnectionInfo,
-    asks_for_password: bool,
-) -> Response {
-    let users = match connection_info.listener.is_tls {
-        true => {
-            "Log in with a user name and a password, or with a client certificate if this listener asks for one."
-        }
-        false if connection_info.protects_passwords() => "Log in with a user name and a password.",
-        false => "Users can log in only at an https:// listener.",
-    };
-    let text = format!(
-        "{reason} {users} An operator runs `yakt token` on this node, and sends the result as a Bearer token, or as \
-         the password of any user name. See docs/secure-http.md."
-    );
-    let mut response = HttpError::new(StatusCode::UNAUTHORIZED, text).into_response();
-    let basic = asks_for_password.then_some("Basic realm=\"yakt\"");
-    for challenge in basic.into_iter().chain(["Bearer realm=\"yakt\""]) {
-        response
-            .headers_mut()
-            .append(header::WWW_AUTHENTICATE, HeaderValue::from_static(challenge));
-    }
-    response
 }

@@ -28,22 +28,49 @@ use yakt_core::base::locks::lock;
 use yakt_core::base::refusal;
 use yakt_core::image::ObjectKinds;
 use yakt_core::rules::ReadContext;
-use yakt_core::rules::access::acls::TOPIC;
+use yakt_core::rules::access::acls::{DELEGATION_TOKEN, GROUP, TOPIC, USER};
 use yakt_core::rules::access::authorize::{AclOperation, AclResource, RequestAuthorizer};
 
 /// The permissions of these routes, for the documentation.
 pub(in crate::http) const PERMISSIONS: &str = "that of the list of each object; other objects are left out. Producer ids and \
     the authors of changes need Describe on the cluster. Alter on the cluster shows everything";
 
-/// What the ACLs allow a caller without `Alter` on the cluster.
+/// What the ACLs allow a caller as a whole.
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
+    pub(super) alters_cluster: bool,
     pub(super) describes_cluster: bool,
     pub(super) describes_cluster_configs: bool,
     /// Whether it may describe the configuration of some topic, whose synonyms are the defaults of the brokers.
     pub(super) describes_topic_defaults: bool,
     pub(super) describes_all_topics: bool,
+    pub(super) describes_all_topic_configs: bool,
+    pub(super) describes_all_group_configs: bool,
+    pub(super) describes_all_tokens: bool,
+    /// The number of ACLs for topics and groups that name it, or all users.
+    pub(super) entry_count: usize,
     tag: i64,
+}
+
+impl Limits {
+    fn of(view: &ReadContext<'_>, authorizer: &RequestAuthorizer<'_>) -> Self {
+        use AclOperation::{Alter, Describe, DescribeConfigs, DescribeTokens};
+        let may = |operation| authorizer.may_also(operation, AclResource::Cluster);
+        Self {
+            alters_cluster: may(Alter),
+            describes_cluster: may(Describe),
+            describes_cluster_configs: may(DescribeConfigs),
+            describes_topic_defaults: sample_names(authorizer, TOPIC)
+                .any(|name| authorizer.may_also(DescribeConfigs, AclResource::Topic(&name))),
+            describes_all_topics: authorizer.may_with_all(TOPIC, Describe),
+            describes_all_topic_configs: authorizer.may_with_all(TOPIC, DescribeConfigs),
+            describes_all_group_configs: authorizer.may_with_all(GROUP, DescribeConfigs),
+            describes_all_tokens: authorizer.may_with_all(DELEGATION_TOKEN, Describe)
+                || authorizer.may_with_all(USER, DescribeTokens),
+            entry_count: authorizer.own_entries(TOPIC).chain(authorizer.own_entries(GROUP)).count(),
+            tag: rights_tag(view, authorizer),
+        }
+    }
 }
 
 /// The limits of the callers of a router. Clones share them.
@@ -54,7 +81,7 @@ pub(in crate::http) struct RightsCache(Arc<(HttpContext, Mutex<CachedLimits>)>);
 struct CachedLimits {
     acl_version: (Offset, usize),
     /// By principal and host.
-    by_caller: BTreeMap<(Arc<str>, String), Option<Limits>>,
+    by_caller: BTreeMap<(Arc<str>, String), Limits>,
 }
 
 impl RightsCache {
@@ -66,25 +93,14 @@ impl RightsCache {
         &self.0.0
     }
 
-    fn limits(&self, view: &ReadContext<'_>, authorizer: &RequestAuthorizer<'_>) -> Option<Limits> {
+    fn limits(&self, view: &ReadContext<'_>, authorizer: &RequestAuthorizer<'_>) -> Limits {
         let mut cache = lock(&self.0.1);
         let acl_version = view.image.acl_version();
         if cache.acl_version != acl_version || cache.by_caller.len() >= CONNECTIONS_MAX {
             *cache = CachedLimits { acl_version, by_caller: BTreeMap::new() };
         }
-        let may = |operation| authorizer.may_also(operation, AclResource::Cluster);
         let caller = (Arc::clone(&view.caller.principal), view.caller.host.clone());
-        *cache.by_caller.entry(caller).or_insert_with(|| {
-            (!may(AclOperation::Alter)).then(|| Limits {
-                describes_cluster: may(AclOperation::Describe),
-                describes_cluster_configs: may(AclOperation::DescribeConfigs),
-                describes_topic_defaults: sample_names(authorizer, TOPIC).any(|name| {
-                    authorizer.may_also(AclOperation::DescribeConfigs, AclResource::Topic(&name))
-                }),
-                describes_all_topics: authorizer.may_with_all_topics(AclOperation::Describe),
-                tag: rights_tag(view, authorizer),
-            })
-        })
+        *cache.by_caller.entry(caller).or_insert_with(|| Limits::of(view, authorizer))
     }
 }
 
@@ -95,13 +111,10 @@ pub(crate) struct ChangeReader {
     cache: RightsCache,
 }
 
-impl FromRequestParts<Arc<HttpContext>> for ChangeReader {
+impl<S: Sync> FromRequestParts<S> for ChangeReader {
     type Rejection = HttpError;
 
-    async fn from_request_parts(
-        parts: &mut Parts,
-        _: &Arc<HttpContext>,
-    ) -> Result<Self, HttpError> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, HttpError> {
         let (client, cache) = (parts.extensions.get().cloned(), parts.extensions.get().cloned());
         let (client, cache) = client.zip(cache).ok_or_else(refusal::internal)?;
         Ok(Self { client, cache })
@@ -119,7 +132,9 @@ impl ChangeReader {
             return Err(HttpError::new(StatusCode::UNAUTHORIZED, "The login is no longer valid."));
         }
         self.client.check_authorizer_is_not_omitted(state, &context.settings)?;
-        let view = self.client.read_context(state, &context.settings);
+        // The limits are shared with the caller's requests for the present.
+        let view =
+            ReadContext { past_offset: None, ..self.client.read_context(state, &context.settings) };
         let authorizer = RequestAuthorizer::of(&view, ApiKey::Metadata);
         Ok(ReaderRights((!authorizer.allows_everything()).then(|| AclRights {
             limits: self.cache.limits(&view, &authorizer),
@@ -150,8 +165,7 @@ pub(crate) struct ReaderRights(pub(super) Option<AclRights>);
 pub(super) struct AclRights {
     reader: ChangeReader,
     state: Arc<PublishedState>,
-    /// `None`: it has `Alter` on the cluster.
-    pub(super) limits: Option<Limits>,
+    pub(super) limits: Limits,
 }
 
 impl AclRights {
@@ -162,19 +176,25 @@ impl AclRights {
     pub(super) fn authorizer(&self) -> RequestAuthorizer<'_> {
         RequestAuthorizer::of(&self.view(), ApiKey::Metadata)
     }
+
+    /// The authorizer for a change at this offset, or for a state that ends with it.
+    pub(super) fn authorizer_at(&self, offset: Offset) -> RequestAuthorizer<'_> {
+        let view = ReadContext { past_offset: Some(offset), ..self.view() };
+        RequestAuthorizer::of(&view, ApiKey::Metadata)
+    }
 }
 
 impl ReaderRights {
     /// `None`: the reader sees everything.
     pub(super) fn limited(&self) -> Option<(&AclRights, Limits)> {
-        self.0.as_ref().and_then(|rights| Some((rights, rights.limits?)))
+        self.0.as_ref().map(|rights| (rights, rights.limits)).filter(|(_, it)| !it.alters_cluster)
     }
 
     pub(in crate::http) fn sees_everything(&self) -> bool {
         self.limited().is_none()
     }
 
-    /// Whether it sees what belongs to no resource: brokers, controllers, producer ids, and the authors of changes.
+    /// Whether it sees what belongs to no resource: the registrations of brokers, controllers, producer ids, and the authors of changes.
     pub(in crate::http) fn describes_cluster(&self) -> bool {
         self.limited().is_none_or(|(_, limits)| limits.describes_cluster)
     }

@@ -31,10 +31,13 @@ const LIMITED_VIEW: Permissions = &[
     (USER, &[DescribeTokens]),
 ];
 
+/// A release that shows other objects under the same ACLs raises it, so that mirrors read the full state again.
+const VIEW_VERSION: u8 = 1;
+
 /// A hash of what decides the view of a reader with limits. It is the same on all nodes, and is not negative.
 pub(super) fn rights_tag(view: &ReadContext<'_>, authorizer: &RequestAuthorizer<'_>) -> i64 {
     let mut bytes = view.caller.principal.as_bytes().to_vec();
-    bytes.push(view.settings.allow_everyone_if_no_acl_found.into());
+    bytes.extend([VIEW_VERSION, view.settings.allow_everyone_if_no_acl_found.into()]);
     for (resource_type, operations) in LIMITED_VIEW {
         let entries = authorizer.own_entries(*resource_type);
         for entry in entries.filter(|entry| applies(authorizer, entry, operations)) {
@@ -105,7 +108,7 @@ impl AclRights {
         entry: &AccessControlEntryRecord,
         has_other_entry: impl Fn() -> bool,
     ) -> bool {
-        let permissions = if self.limits.is_some() { LIMITED_VIEW } else { FULL_VIEW };
+        let permissions = if self.limits.alters_cluster { FULL_VIEW } else { LIMITED_VIEW };
         let mut permissions = permissions.iter();
         permissions.find(|(resource_type, _)| *resource_type == entry.resource_type).is_some_and(
             |(_, operations)| {

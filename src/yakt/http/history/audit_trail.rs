@@ -13,8 +13,8 @@ use super::audit_entry::EntryJson;
 use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
 use super::deleted_names::DeletedNames;
+use super::history_gap::GapCheck;
 use super::log_index::{LogIndex, PART_BYTES, ReadBudget};
-use super::node_lag;
 use super::offset_or_time::{OffsetOrTime, PositionParser};
 use super::previous_values::PreviousValues;
 use super::state_at::PastStates;
@@ -45,7 +45,7 @@ const NEWEST_BYTES: u64 = 64 * 1024;
 query_parameters! {
     #[derive(Deserialize)]
     pub(crate) struct AuditQuery {
-        /// Start: an offset, a time, or how long ago, like -2h.
+        /// Start: an offset, a cursor, a time, or how long ago, like -2h.
         from: Option<String> = Position,
         /// End, in the same forms.
         to: Option<String> = Position,
@@ -102,6 +102,7 @@ pub(crate) async fn get_audit(
     csv: Option<Extension<CsvRequested>>,
     reader: ChangeReader,
     positions: PositionParser,
+    gap_check: GapCheck,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<AuditQuery>>,
 ) -> Result<Response, HttpError> {
     let AuditQuery { from, to, order, limit, before: before_parameter, fold, filter } = query;
@@ -109,7 +110,6 @@ pub(crate) async fn get_audit(
     let has_before = parse_flag("before", before_parameter)?.unwrap_or(false);
     // A file has no field for the changes that are left out.
     let folds = parse_flag("fold", fold)?.unwrap_or(false) && csv.is_none();
-    let (from, to) = (positions.parse_optional("from", from)?, positions.parse_optional("to", to)?);
     let is_ascending = match order.as_deref() {
         None | Some("desc") => false,
         Some("asc") => true,
@@ -127,7 +127,7 @@ pub(crate) async fn get_audit(
             return Err(HttpError::bad_request(format!("limit must be from 1 to {ENTRIES_MAX}.")));
         }
     };
-    warn_of_lag(&context, [from, to], &positions.warnings).await;
+    let [from, to] = positions.parse_range(&context, from, to).await?;
     let published_state = context.current_state();
     let rights = reader.rights(&published_state)?;
     let cursors = CursorWriter::new(&published_state).with_rights_tag(rights.tag());
@@ -137,15 +137,26 @@ pub(crate) async fn get_audit(
     let warnings = positions.warnings;
     let resolve = {
         let log = Arc::clone(&log);
-        let warnings = warnings.clone();
         move || {
-            warn_of_deleted_history(&log, from, &warnings)?;
+            let warning = from.map(|from| deleted_history_warning(&log, from)).transpose()?;
             let from =
                 from.map_or_else(|| Ok(log.first_offset()), |from| log.resolve_offset(from))?;
-            Ok((from, to.map_or_else(|| Ok(log.end_offset()), |to| log.resolve_offset(to))?))
+            let to = to.map_or_else(|| Ok(log.end_offset()), |to| log.resolve_offset(to))?;
+            Ok((from, to, warning.flatten()))
         }
     };
-    let (start_offset, end_offset) = read_log(resolve).await?;
+    let (start_offset, end_offset, warning) = read_log(resolve).await?;
+    let gap = match from.is_none() || warning.is_some() {
+        true => gap_check.find_gap(&published_state).await,
+        false => None,
+    };
+    // With the newest first and no start, the reader may need no more than this node has.
+    let is_gap_in_later_page = from.is_none() && !is_ascending && !is_streamed;
+    let gap = match gap {
+        Some(gap) if !is_gap_in_later_page => return Err(gap),
+        gap => gap,
+    };
+    warning.into_iter().for_each(|warning| warnings.add(warning));
     let previous_values = has_before.then(|| PreviousValues {
         context,
         past_states,
@@ -157,7 +168,13 @@ pub(crate) async fn get_audit(
         AuditRange { start_offset, end_offset, limit, is_ascending, should_fold_entries: folds };
     let mut pages =
         AuditPages { log, index, queue, filter, remaining_range, previous_values, warnings };
-    let first_page = pages.next_page().await?;
+    let mut first_page = pages.next_page().await?;
+    if let Some(gap) = gap.filter(|_| first_page.next.is_none()) {
+        if first_page.entries.is_empty() {
+            return Err(gap);
+        }
+        first_page.next = Some(start_offset);
+    }
     let stamp = end_stamp(&published_state.image);
     if !is_streamed {
         let mut response = JsonReply { body: first_page, stamp }.into_response();
@@ -185,49 +202,23 @@ pub(crate) async fn get_audit(
     Ok(response)
 }
 
-/// Warns if this node may lack the newest entries of the range. An offset beyond its end may come from another node;
-/// if it is also beyond the leader's, that is a warning of its own.
-async fn warn_of_lag(
-    context: &HttpContext,
-    range: [Option<OffsetOrTime>; 2],
-    warnings: &QueryWarnings,
-) {
-    let end = context.current_state().image.end_offset();
-    let is_ahead =
-        |position| matches!(position, Some(OffsetOrTime::Offset(offset)) if offset > end);
-    let result = match range {
-        [from, to] if is_ahead(from) || is_ahead(to) => node_lag::catch_up(context).await,
-        [_, Some(OffsetOrTime::Offset(_))] => Ok(()),
-        _ => node_lag::check_is_current(context).await,
-    };
-    if let Err(lag) = result {
-        return lag.warn(warnings);
-    }
-    // Programs send a large offset for "to the end".
-    let [from, to] = range;
-    let positions = from.into_iter().chain(to.filter(|to| to.as_date().is_some()));
-    let end = context.current_state().image.end_offset();
-    for warning in positions.filter_map(|position| position.beyond_end_warning(end)) {
-        warnings.add(format!("{warning}."));
-    }
-}
-
-fn warn_of_deleted_history(
+/// A warning if this start is before the first entry of this node.
+fn deleted_history_warning(
     log: &CommittedLog,
-    from: Option<OffsetOrTime>,
-    warnings: &QueryWarnings,
-) -> anyhow::Result<()> {
+    from: OffsetOrTime,
+) -> anyhow::Result<Option<String>> {
     let first_offset = log.first_offset();
-    let Some(from) = from.filter(|_| first_offset > 0) else { return Ok(()) };
+    if first_offset == 0 {
+        return Ok(None);
+    }
+    let first_time = log.time_at_offset(first_offset)?;
     let is_earlier = match from {
         OffsetOrTime::Offset(offset) => offset < first_offset,
-        OffsetOrTime::Time(time) => time < log.time_at_offset(first_offset)?,
+        OffsetOrTime::Time(time) => time < first_time,
     };
-    if is_earlier {
-        let time = utc(log.time_at_offset(first_offset)?);
-        warnings.add(format!("This node has no changes before offset {first_offset} ({time})."));
-    }
-    Ok(())
+    let time = utc(first_time);
+    Ok(is_earlier
+        .then(|| format!("This node has no changes before offset {first_offset} ({time}).")))
 }
 
 async fn read_log<T: Send + 'static>(

@@ -1,5 +1,6 @@
 //! Filters changes by their origin, by what was changed, and by the rights of their reader.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::extract::Query;
@@ -12,6 +13,7 @@ use crate::http::extractors::parse_flag;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::HttpError;
 use yakt_core::base::ids::ApiKey;
+use yakt_core::base::ids::Offset;
 use yakt_core::base::text::name_pattern::NamePattern;
 use yakt_core::describe::{ACTIONS, ChangeAuthor, ChangeDescription, is_bookkeeping, is_routine};
 
@@ -284,20 +286,33 @@ impl ChangeFilter {
             && !(by.as_deref() == Some("people") && is_node_api(api.as_deref()))
     }
 
-    /// Whether this change matches, apart from the search text.
-    pub(crate) fn matches_change(&self, origin: &RecordOrigin, change: &ChangeDescription) -> bool {
-        self.what.matches_change(change_author(origin), change) && self.rights.sees_change(change)
+    /// The visible part of the change at this offset, if that matches, apart from the search text.
+    pub(crate) fn select_change<'a>(
+        &self,
+        origin: &RecordOrigin,
+        offset: Offset,
+        change: &'a ChangeDescription,
+    ) -> Option<Cow<'a, ChangeDescription>> {
+        let matches = |it: &ChangeDescription| self.what.matches_change(change_author(origin), it);
+        // The filter is cheaper than the ACLs.
+        let may_match = matches(change) || self.rights.action_of_part(change.action).is_some();
+        let part = may_match.then(|| self.rights.visible_part(change, offset))??;
+        (self.rights.sees_everything() || matches(&part)).then_some(part)
     }
 
     /// Whether changes with this action, of any of these topics, may match. An empty name stands for no topic.
     pub(crate) fn may_match(&self, action: &str, topics: &[Box<str>]) -> bool {
-        self.what.matches_action(action)
+        self.what.may_match_action(action, &self.rights)
             && topics.iter().any(|topic| matches_pattern(&self.what.topic, topic))
     }
 
-    /// The texts with which the topic and the key of each matching change begin.
+    /// The texts with which the topic and the key of each matching change begin. The visible part of a topic's creation
+    /// can have the key of its configuration.
     pub(crate) fn required_prefixes(&self) -> (&str, &str) {
-        (required_prefix(&self.what.topic), required_prefix(&self.what.key))
+        let (key, config_prefix) = (required_prefix(&self.what.key), "topic:");
+        let may_be_part = !self.rights.sees_everything()
+            && (key.starts_with(config_prefix) || config_prefix.starts_with(key));
+        (required_prefix(&self.what.topic), if may_be_part { "" } else { key })
     }
 
     /// Whether only changes of certain topics or resources match.
@@ -352,8 +367,13 @@ impl ActionFilter {
             })
     }
 
-    /// Whether changes with this action may match.
-    pub(crate) fn matches_action(&self, action: &str) -> bool {
+    /// Whether the visible part of a change with this action may match.
+    pub(crate) fn may_match_action(&self, action: &str, rights: &ReaderRights) -> bool {
+        self.matches_action(action)
+            || rights.action_of_part(action).is_some_and(|it| self.matches_action(it))
+    }
+
+    fn matches_action(&self, action: &str) -> bool {
         match &self.action {
             Some(SelectedActions(actions)) => actions.contains(&action),
             None => !is_routine(action) || self.shows_routine(),

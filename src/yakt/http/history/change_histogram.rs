@@ -105,7 +105,7 @@ pub(crate) async fn get_timeline(
         }
     };
     let now_ms = context.clock.now();
-    let (from, to) = (positions.parse_optional("from", from)?, positions.parse_optional("to", to)?);
+    let [from, to] = positions.parse_range(&context, from, to).await?;
     let stamp = end_stamp(&state.image);
     let log = CommittedLog::from_state(&state)?.with_names(names);
     log.wait_until_written().await;

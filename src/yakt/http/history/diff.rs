@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 
 use super::change_filter::ActionFilter;
 use super::committed_log::CommittedLog;
+use super::history_gap::GapCheck;
 use super::offset_or_time::{MomentJson, OffsetOrTime, PositionParser, is_now};
 use super::state_at::{PastStates, build_past_state};
 use super::state_builder::StateBuilder;
@@ -30,7 +31,7 @@ const CHANGES_MAX: usize = 10_000;
 query_parameters! {
     #[derive(Deserialize)]
     pub(crate) struct DiffQuery {
-        /// First state: an end offset, a time, or how long ago, like -2h.
+        /// First state: an end offset, a cursor, a time, or how long ago, like -2h.
         from: Option<String> = Position,
         /// Second state; default: now.
         to: Option<String> = Position,
@@ -62,6 +63,7 @@ pub(crate) async fn get_diff(
     Extension(states): Extension<PastStates>,
     reader: ChangeReader,
     positions: PositionParser,
+    gap_check: GapCheck,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DiffQuery>>,
 ) -> Result<Response, HttpError> {
     let DiffQuery { from, to, skip, limit, what: filter } = query;
@@ -105,17 +107,18 @@ pub(crate) async fn get_diff(
             (&from_state.image, to_state.as_ref().map_or(&log.image, |past| &past.image));
         let page = skip..skip.saturating_add(limit);
         let (mut changes, mut match_count) = (Vec::new(), 0);
-        let mut add_if_on_page = |mut change: ChangeDescription| {
-            rights.redact(&mut change);
-            if filter.matches_change_and_text(&change) && rights.sees_change(&change) {
-                changes.extend(page.contains(&match_count).then_some(change));
+        let past_offset = from.end_offset().min(to.end_offset()) - 1;
+        let mut add_if_on_page = |change: ChangeDescription| {
+            let part = rights.visible_part(&change, past_offset);
+            if let Some(part) = part.filter(|part| filter.matches_change_and_text(part)) {
+                changes.extend(page.contains(&match_count).then(|| part.into_owned()));
                 match_count += 1;
             }
         };
         describe::for_each_difference(
             from,
             to,
-            &|action| filter.matches_action(action),
+            &|action| filter.may_match_action(action, &rights),
             &mut add_if_on_page,
         );
         let more = match_count.saturating_sub(page.end);
@@ -123,5 +126,5 @@ pub(crate) async fn get_diff(
             DiffJson { from: end_stamp(from).into(), to: end_stamp(to).into(), changes, more };
         Ok(Ok(JsonReply::at_image_end(to, body).into_response()))
     };
-    states.run_with_builder(compare).await?
+    gap_check.check_past_state(&state, states.run_with_builder(compare).await?).await
 }

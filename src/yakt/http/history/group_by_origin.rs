@@ -1,5 +1,7 @@
 //! Groups the log by origin: consecutive records with the same origin are one entry.
 
+use std::borrow::Cow;
+
 use anyhow::Result;
 use serde_json::Value;
 
@@ -71,8 +73,14 @@ pub(super) fn batch_audit_entries(
 ) -> Result<Vec<EntryJson>> {
     let mut entries = Vec::new();
     let is_selected = |origin: &RecordOrigin| filter.matches_origin(origin);
-    let add = |OriginChanges { head, records, mut changes }: OriginChanges<'_>| {
-        changes.retain(|change| filter.matches_change(&head.origin, change));
+    let add = |OriginChanges { head, records, changes }: OriginChanges<'_>| {
+        let select = |change: ChangeDescription| {
+            Some(match filter.select_change(&head.origin, head.offset, &change)? {
+                Cow::Owned(part) => part,
+                Cow::Borrowed(_) => change,
+            })
+        };
+        let changes = changes.into_iter().filter_map(select).collect();
         let effects = || PartitionEffects::from_records(records);
         entries.extend(head.to_entry(&logged_batch.batch, changes, filter, effects));
     };
@@ -106,7 +114,7 @@ impl EntryHead {
     pub(super) fn to_entry(
         &self,
         batch: &Batch,
-        mut changes: Vec<ChangeDescription>,
+        changes: Vec<ChangeDescription>,
         filter: &ChangeFilter,
         effects: impl FnOnce() -> PartitionEffects,
     ) -> Option<EntryJson> {
@@ -114,7 +122,6 @@ impl EntryHead {
             return None;
         }
         let rights = filter.rights();
-        changes.iter_mut().for_each(|change| rights.redact(change));
         // The effects count the partitions of all topics.
         let effects = (!filter.selects_resource() && rights.describes_cluster()).then(effects);
         let cause = match rights.describes_cluster() {

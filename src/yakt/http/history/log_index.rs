@@ -139,7 +139,9 @@ impl LogPart {
                 let origin = &head.origin;
                 counts.add(
                     logged_batch.batch.time(),
-                    changes.iter().filter(|change| default_filter.matches_change(origin, change)),
+                    changes.iter().filter(|change| {
+                        default_filter.select_change(origin, head.offset, change).is_some()
+                    }),
                 );
                 if origins.len() <= ORIGINS_MAX && !origins.contains(origin) {
                     origins.push(origin.clone());

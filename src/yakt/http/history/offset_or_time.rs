@@ -1,4 +1,5 @@
-//! Positions in the log, in queries and responses: offsets, and times in the forms of [`yakt_core::base::text::input_grammar`].
+//! Positions in the log, in queries and responses: offsets, cursors, and times in the forms of
+//! [`yakt_core::base::text::input_grammar`].
 
 use std::convert::Infallible;
 use std::ops::Range;
@@ -10,11 +11,14 @@ use jiff::tz::TimeZone;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::node_lag;
+use crate::feed::PublishedState;
 use crate::http::HttpContext;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::query_parameters::query_parameters;
 use crate::http::query_warnings::QueryWarnings;
 use crate::http::response::{HttpError, JsonReply};
+use crate::http::v1::deltas::cursor::ClientCursor;
 use yakt_core::base::ids::{Millis, Offset, Stamp};
 use yakt_core::base::text::input_grammar::{parse_time, parse_zone};
 use yakt_core::base::text::normalization::trim;
@@ -121,7 +125,7 @@ impl OffsetOrTime {
 /// Parses the parameters of one request that are offsets or times.
 pub(crate) struct PositionParser {
     now: Millis,
-    log_end: Offset,
+    state: Arc<PublishedState>,
     pub(super) warnings: QueryWarnings,
 }
 
@@ -133,24 +137,60 @@ impl FromRequestParts<Arc<HttpContext>> for PositionParser {
         context: &Arc<HttpContext>,
     ) -> Result<Self, Infallible> {
         let warnings = parts.extensions.get::<QueryWarnings>().cloned().unwrap_or_default();
-        Ok(Self {
-            now: context.clock.now(),
-            log_end: context.current_state().image.end_offset(),
-            warnings,
-        })
+        Ok(Self { now: context.clock.now(), state: context.current_state(), warnings })
     }
 }
 
 impl PositionParser {
     pub(crate) fn parse(&self, name: &str, text: &str) -> Result<OffsetOrTime, HttpError> {
+        if let Some(cursor) = ClientCursor::parse(trim(text)).filter(|it| it.is_exact()) {
+            // A confirmed read has all that any node has shown, so its log holds each cursor of the same log.
+            return match cursor.is_from_log(&self.state) {
+                true => Ok(OffsetOrTime::Offset(cursor.position.offset)),
+                false => Err(HttpError::bad_request(format!(
+                    "{name}={text}: this cursor is not from the log of this node, as after a recovery. Give a time."
+                ))),
+            };
+        }
         let parse = if name == "to" { OffsetOrTime::parse_end } else { OffsetOrTime::parse };
-        let parse_result = parse(text, self.now, self.log_end);
+        let parse_result = parse(text, self.now, self.state.image.end_offset());
         let (position, warning) = parse_result
             .map_err(|reason| HttpError::bad_request(format!("{name}={text}: {reason}.")))?;
         if let Some(warning) = warning {
             self.warnings.add(format!("{warning}."));
         }
         Ok(position)
+    }
+
+    /// The range of a search in the log. An offset beyond this node's end may come from another node, so the node catches
+    /// up, and refuses it only if the leader lacks it too. It warns if it may lack the newest entries of the range.
+    pub(super) async fn parse_range(
+        &self,
+        context: &HttpContext,
+        from: Option<String>,
+        to: Option<String>,
+    ) -> Result<[Option<OffsetOrTime>; 2], HttpError> {
+        let range = [self.parse_optional("from", from)?, self.parse_optional("to", to)?];
+        let end = self.state.image.end_offset();
+        let is_ahead =
+            |position| matches!(position, Some(OffsetOrTime::Offset(offset)) if offset > end);
+        let result = match range {
+            [from, to] if is_ahead(from) || is_ahead(to) => node_lag::catch_up(context).await,
+            [_, Some(OffsetOrTime::Offset(_))] => Ok(()),
+            _ => node_lag::check_is_current(context).await,
+        };
+        if let Err(lag) = result {
+            lag.warn(&self.warnings);
+            return Ok(range);
+        }
+        // Programs send a large offset for "to the end", which leaves out no change.
+        let [from, to] = range;
+        let mut positions = from.into_iter().chain(to.filter(|to| to.as_date().is_some()));
+        let end = context.current_state().image.end_offset();
+        match positions.find_map(|position| position.beyond_end_warning(end)) {
+            Some(reason) => Err(HttpError::bad_request(format!("{reason}."))),
+            None => Ok(range),
+        }
     }
 
     pub(crate) fn parse_optional(

@@ -19,6 +19,7 @@ use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use super::committed_log::CommittedLog;
+use super::history_gap::GapCheck;
 use super::node_lag::check_has_log;
 use super::offset_or_time::{OffsetOrTime, PositionParser, is_now};
 use super::state_builder::{NoMemoryForState, StateBuilder};
@@ -27,6 +28,7 @@ use super::state_cache::PastStateCache;
 use super::work_queue::WorkQueue;
 use crate::feed::PublishedState;
 use crate::http::HttpContext;
+use crate::http::auth::authorization::HttpCaller;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::HttpError;
 use yakt_core::base::ids::{Millis, Stamp};
@@ -74,7 +76,7 @@ query_parameters! {
     /// The parameter of all routes that answer from a state.
     #[derive(Deserialize)]
     pub(crate) struct StateAtQuery {
-        /// Return a past state: an end offset, a time, or how long ago, like -2h.
+        /// Return a past state: an end offset, a cursor, a time, or how long ago, like -2h.
         at: Option<String> = Position,
     }
 }
@@ -86,14 +88,21 @@ impl FromRequestParts<Arc<HttpContext>> for RequestedState {
         parts: &mut Parts,
         context: &Arc<HttpContext>,
     ) -> Result<Self, HttpError> {
-        let Some(PinnedState(pinned)) = parts.extensions.get().cloned() else {
-            return Self::select(parts, context).await;
+        let state = match parts.extensions.get().cloned() {
+            None => Self::select(parts, context).await?,
+            Some(PinnedState(pinned)) => match pinned.get() {
+                Some(state) => state.clone(),
+                None => {
+                    let state = Box::pin(Self::select(parts, context)).await?;
+                    pinned.get_or_init(|| state).clone()
+                }
+            },
         };
-        if let Some(state) = pinned.get() {
-            return Ok(state.clone());
+        if let Some(past) = &state.past_state {
+            let client = parts.extensions.get::<Arc<HttpCaller>>();
+            client.ok_or_else(refusal::internal)?.read_past_state(past.image.end_offset());
         }
-        let state = Box::pin(Self::select(parts, context)).await?;
-        Ok(pinned.get_or_init(|| state).clone())
+        Ok(state)
     }
 }
 
@@ -120,7 +129,9 @@ impl RequestedState {
         log.wait_until_written().await;
         let past = states
             .run_with_builder(move |builder| build_past_state(builder, &log, position))
-            .await??;
+            .await?;
+        let gap_check = GapCheck::from_request_parts(parts, context).await?;
+        let past = gap_check.check_past_state(&latest_state, past).await?;
         let is_fixed = matches!(position, OffsetOrTime::Offset(_)) && !is_now(&at_parameter);
         Ok(Self { latest_state, past_state: Some(past), is_fixed })
     }

@@ -32,6 +32,7 @@ use tokio::time::{Instant, timeout_at};
 use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
 use super::deleted_names::DeletedNames;
+use super::history_gap::GapCheck;
 use super::node_lag::{self, LEADER_TIMEOUT, NodeLag};
 use super::previous_values::PreviousValues;
 use super::state_at::PastStates;
@@ -42,6 +43,7 @@ use crate::http::extractors::{CheckedExtractor, parse_flag};
 use crate::http::open_connections::ShortConnection;
 use crate::http::query_parameters::query_parameters;
 use crate::http::query_warnings::QueryWarnings;
+use crate::http::read_confirmation::is_event_source;
 use crate::http::response::HttpError;
 use crate::http::v1::deltas::CURSOR_SCHEMA;
 use crate::http::v1::deltas::cursor::{ClientCursor, CursorWriter, DeltaPosition};
@@ -88,6 +90,7 @@ pub(crate) async fn get_watch_stream(
     short_connection: Option<Extension<ShortConnection>>,
     shutdown: Option<Extension<ShutdownSignal>>,
     client: ChangeReader,
+    gap_check: GapCheck,
     headers: HeaderMap,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<WatchQuery>>,
 ) -> Result<Response, HttpError> {
@@ -116,11 +119,20 @@ pub(crate) async fn get_watch_stream(
     let has_other_rights =
         cursor.is_some_and(|cursor| !may_resume_at(cursor, &rights, &state.image));
     let position = position.ok().map(|position| position.unwrap_or(end));
+    let first_offset = state.log.history().map_or(0, |history| history.first_offset());
+    let gap = match position.is_some_and(|offset| (0..first_offset).contains(&offset)) {
+        true => Box::pin(gap_check.find_gap(&state)).await,
+        false => None,
+    };
+    let gap_text = match gap {
+        Some(gap) if !is_event_source(&headers) => return Err(gap),
+        gap => gap.map(HttpError::into_message),
+    };
     let cursors = CursorWriter::new(&state).with_rights_tag(rights.tag());
     let ids = EventIds(cursors);
     // The client keeps its own cursor until it gets a change or `reset`.
     let first_id = last_id.or_else(|| position.map(|position| ids.at_offset(position)));
-    let refusal = short_connection.and_then(|connection| connection.keep().err());
+    let refusal = gap_text.or_else(|| short_connection?.keep().err());
     let retry = if refusal.is_some() { OVERLOAD_RECONNECT_DELAY } else { RECONNECT_DELAY };
     let hello = match rights.describes_cluster() {
         true => encode_event("hello", first_id.as_deref(), &quorum),

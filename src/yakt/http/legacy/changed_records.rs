@@ -11,6 +11,7 @@ use futures::future::Either;
 
 use crate::http::HttpContext;
 use crate::http::auth::reader_rights::{ChangeReader, ReaderRights};
+use crate::http::auth::visible_changes::SELECTED_ITEMS_MAX;
 use crate::http::extractors::{JsonObject, LenientFields, require_field};
 use crate::http::held_responses::{HeldPiece, wait_for_memory};
 use crate::http::legacy::record_json::{self, KeyedRecordJson};
@@ -22,13 +23,17 @@ use crate::http::v1::deltas::cursor::{
     ClientCursor, CursorWriter, DeltaPosition, set_cursor_header,
 };
 use crate::http::v1::deltas::json_cache::JsonCache;
-use crate::http::v1::deltas::poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
+use crate::http::v1::deltas::poll_scheduler::{
+    PollScheduler, SHORT_SEARCH_MAX, SHORT_SELECTION_MAX,
+};
 use crate::http::v1::deltas::{
     DeltaCursor, Since, cursor_from_offset, cursor_from_time, write_json,
 };
 use crate::system::response_memory::SMALL_RESPONSE_BYTES_MAX;
 use yakt_core::base::ids::Millis;
-use yakt_core::image::{ChangedObject, DeletedObject, Image, ObjectChange, ObjectKinds};
+use yakt_core::image::{
+    ChangedObject, DeletedObject, Image, ObjectChange, ObjectKinds, SelectedChanges,
+};
 
 /// A caller that is further behind the newest change gets the full state.
 const LAG_MAX_MS: Millis = 10 * 60 * 1000;
@@ -167,16 +172,41 @@ pub(crate) async fn changed_records_by_key(
         sorted_entries = memory.hold(sorted_entries);
         held_piece = Some(HeldPiece(memory));
     }
+    let selection = select_changes(scheduler, &image, &rights, start_position).await?;
     let stamp = end_stamp(&image);
     let cache = scheduler.records_cache();
     let write = async move |body| {
-        write_records_by_key(&cache, &image, &rights, start_position, sorted_entries, body).await
+        let (after_offset, kinds) = (start_position.after_offset, large_object_kinds());
+        let changes: Box<dyn Iterator<Item = _> + Send> = match &selection {
+            Some(it) => image.selected_changes_in_order(after_offset, kinds, None, Some(it)),
+            None => Box::new(image.changed_since(after_offset, kinds)),
+        };
+        let mut is_visible = rights.object_filter(start_position.is_full_state);
+        let changes = changes.map(move |change| Some(change).filter(&mut is_visible));
+        write_records_by_key(&cache, &image, changes, sorted_entries, body).await
     };
     let mut response = response::stream_json(start_position.is_full_state, stamp, write);
     if let Some(held_piece) = held_piece {
         response.extensions_mut().insert(held_piece);
     }
     Ok(scheduler.throttle_response_body(response))
+}
+
+/// [`ReaderRights::select_changes`], on another thread if the reader has many objects.
+async fn select_changes(
+    scheduler: &PollScheduler,
+    image: &Image,
+    rights: &ReaderRights,
+    Since { after_offset, .. }: Since,
+) -> Result<Option<SelectedChanges>, HttpError> {
+    let selection = rights.select_changes(image, after_offset, SHORT_SELECTION_MAX);
+    let has_few_records = image.end_offset().abs_diff(after_offset) <= SHORT_SEARCH_MAX as u64;
+    if selection.is_some() || has_few_records || rights.sees_everything() {
+        return Ok(selection);
+    }
+    let (image, rights) = (image.clone(), rights.clone());
+    let select = move || rights.select_changes(&image, after_offset, SELECTED_ITEMS_MAX);
+    scheduler.run_search(false, select).await
 }
 
 /// Whether these records count towards the memory of responses.
@@ -224,7 +254,11 @@ fn sorted_records(
         .filter(|change| !is_recreated(image, change));
     let changes = image.changed_since(start_position.after_offset, small_kinds).chain(deletions);
     let changes = changes.filter(rights.object_filter(start_position.is_full_state));
-    let records = changes.flat_map(|change| record_json::change_records(image, &change));
+    let to_records = match rights.describes_cluster() {
+        true => record_json::change_records,
+        false => record_json::limited_records,
+    };
+    let records = changes.flat_map(|change| to_records(image, &change));
     // The key of a block is its first id, so the next block of a broker does not overwrite it.
     let has_blocks = small_kinds.has(ObjectKinds::PRODUCER_IDS)
         && !start_position.is_full_state
@@ -244,12 +278,12 @@ fn sorted_records(
     entries.into()
 }
 
-/// Writes the response: the sorted records, then the kinds with up to millions of objects as they are found.
-async fn write_records_by_key(
+/// Writes the response: the sorted records, then the kinds with up to millions of objects as they are found,
+/// with `None` for each that is left out.
+async fn write_records_by_key<'a>(
     cache: &JsonCache,
     image: &Image,
-    rights: &ReaderRights,
-    since: Since,
+    changes: impl Iterator<Item = Option<ObjectChange<'a>>> + Send,
     sorted_entries: Bytes,
     body: BodyStream,
 ) {
@@ -260,9 +294,7 @@ async fn write_records_by_key(
         body.send(mem::take(&mut prefix)).await;
         body.send(mem::take(entries)).await;
     }
-    let changes = image.changed_since(since.after_offset, large_object_kinds());
-    let mut is_visible = rights.object_filter(since.is_full_state);
-    let changes = changes.map(move |change| is_visible(&change).then_some(Either::Right(change)));
+    let changes = changes.map(|change| change.map(Either::Right));
     let entries =
         sorted_entries.into_iter().map(|entries| Some(Either::Left(entries))).chain(changes);
     let write = |entry: Either<Bytes, ObjectChange<'_>>, chunk: &mut Vec<u8>| match entry {

@@ -122,9 +122,10 @@ pub(super) enum FieldsJson {
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct BrokerFields {
-    /// Incarnation id.
-    #[serde(rename = "internalUUID")]
-    internal_uuid: String,
+    /// Incarnation id. It and the epochs need Describe on the cluster.
+    #[serde(rename = "internalUUID", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    internal_uuid: Option<String>,
     /// Broker id.
     broker_id: i32,
     /// Host of its first endpoint.
@@ -138,9 +139,13 @@ pub(super) struct BrokerFields {
     /// Rack.
     rack_id: Option<String>,
     /// How often it changed since it registered.
-    epoch: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    epoch: Option<u32>,
     /// Kafka's broker epoch.
-    broker_epoch: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    broker_epoch: Option<i64>,
 }
 
 #[derive(Serialize, ToSchema)]
@@ -218,17 +223,50 @@ pub(crate) fn broker_json(
 ) -> RecordJson {
     let end_point = registration.end_points.first();
     let fields = BrokerFields {
-        internal_uuid: id(incarnation.id),
+        internal_uuid: Some(id(incarnation.id)),
+        security_protocol: end_point.map(|endpoint| protocol_name(endpoint.security_protocol)),
+        broker_status: image.status(incarnation).into(),
+        epoch: Some(incarnation.changes),
+        broker_epoch: Some(registration.epoch),
+        ..address_fields(registration)
+    };
+    record_json("RegisterBrokerRecord", FieldsJson::Broker(fields), incarnation.stamp())
+}
+
+/// What Kafka's Metadata has of a broker that is alive.
+fn address_fields(registration: &BrokerRegistration) -> BrokerFields {
+    let end_point = registration.end_points.first();
+    BrokerFields {
+        internal_uuid: None,
         broker_id: registration.id.0,
         broker_host: end_point.map(|endpoint| endpoint.host.clone()),
         broker_port: end_point.map(|endpoint| endpoint.port),
-        security_protocol: end_point.map(|endpoint| protocol_name(endpoint.security_protocol)),
-        broker_status: image.status(incarnation).into(),
+        security_protocol: None,
+        broker_status: StatusJson::Alive,
         rack_id: registration.rack.clone(),
-        epoch: incarnation.changes,
-        broker_epoch: registration.epoch,
+        epoch: None,
+        broker_epoch: None,
+    }
+}
+
+/// [`change_records`] for a reader without `Describe` on the cluster. It gets the brokers that are alive under their
+/// ids, and the others as deletions without an address.
+pub(super) fn limited_records(image: &Image, change: &ObjectChange<'_>) -> Vec<KeyedRecordJson> {
+    let (ChangedObject::Broker(broker, _) | ChangedObject::Closed(_, broker)) = change.what else {
+        return change_records(image, change);
     };
-    record_json("RegisterBrokerRecord", FieldsJson::Broker(fields), incarnation.stamp())
+    let record = |it| record_json("RegisterBrokerRecord", FieldsJson::Broker(it), change.stamp);
+    let record = match image.broker(broker.id).filter(|broker| !broker.fenced) {
+        Some(broker) => record(address_fields(broker)),
+        None => mark_deleted(record(BrokerFields {
+            broker_host: None,
+            broker_port: None,
+            broker_status: StatusJson::Closed,
+            rack_id: None,
+            ..address_fields(broker)
+        })),
+    };
+    vec![(format!("RegisterBrokerRecord:{}", broker.id.0), record)]
 }
 
 /// A topic's record.

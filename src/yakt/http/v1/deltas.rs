@@ -11,9 +11,9 @@
 pub(in crate::http) mod cursor;
 pub(in crate::http) mod delta_json;
 pub(in crate::http) mod json_cache;
+mod page;
 pub(in crate::http) mod poll_scheduler;
 
-use std::iter;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,15 +41,16 @@ use crate::http::query_parameters::query_parameters;
 use crate::http::query_warnings::QueryWarnings;
 use crate::http::read_confirmation::{ConfirmedRead, unconfirmed_error};
 use crate::http::response;
-use crate::http::response::{HttpError, end_stamp};
+use crate::http::response::HttpError;
 use crate::http::unsupported_query_params::nearest_text;
-use yakt_core::base::ids::{Millis, Offset, Stamp};
+use yakt_core::base::ids::{Millis, Offset};
 use yakt_core::base::text::input_grammar::{parse_duration_ms, parse_time};
-use yakt_core::image::{ChangedObject, Image, ObjectChange, ObjectKinds};
+use yakt_core::image::{Image, ObjectChange, ObjectKinds};
 
 use cursor::{ClientCursor, CursorWriter, DeltaPosition, set_cursor_header};
 use delta_json::{DeltaJson, visible_delta};
-use poll_scheduler::{PollScheduler, SHORT_SEARCH_MAX};
+use page::{DeltaPage, compute_delta_page};
+use poll_scheduler::PollScheduler;
 
 /// A given time counts as this much earlier.
 const TIME_SLACK_MS: Millis = 1000;
@@ -66,8 +67,6 @@ const RESPONSE_TIME_MAX: Duration = Duration::from_secs(48);
 const STOP_TEXT: &str = "This node is stopping. Use another node.";
 /// Maximum number of changes in a response. Those of one record stay together, even beyond it.
 const CHANGES_MAX: usize = 100_000;
-/// After more deletions between two pages, a reader of the full state has to start again.
-const DELETIONS_BETWEEN_PAGES: usize = 1_000;
 
 /// The position from which a caller wants changes.
 #[derive(Clone, Copy)]
@@ -412,27 +411,6 @@ async fn wait_for_changes<F: Future<Output = Result<(Image, DeltaPage), HttpErro
     }
 }
 
-/// [`DeltaPage::new`], on another thread if it may take long.
-async fn compute_delta_page(
-    scheduler: &PollScheduler,
-    image: Image,
-    rights: ReaderRights,
-    cursor: DeltaCursor,
-    kinds: ObjectKinds,
-    limit: usize,
-) -> Result<(Image, DeltaPage), HttpError> {
-    let searched_kinds = if rights.depends_on_acls() { kinds | ObjectKinds::ACL } else { kinds };
-    let start = Since::new(&image, cursor)?;
-    let is_short =
-        image.has_few_changes_since(start.after_offset, searched_kinds, SHORT_SEARCH_MAX)
-            && (start.is_full_state || !start.for_reader(&image, &rights).is_full_state);
-    let search = move || {
-        let page = DeltaPage::new(&image, rights, cursor, kinds, limit)?;
-        Ok((image, page))
-    };
-    scheduler.run_search(is_short, search).await?
-}
-
 fn parse_number<N: std::str::FromStr>(name: &str, text: &str) -> Result<N, HttpError> {
     text.parse().map_err(|_| HttpError::bad_request(format!("{name} must be a whole number.")))
 }
@@ -469,124 +447,6 @@ const KINDS: &[(&str, ObjectKinds)] = &[
     ("token", ObjectKinds::TOKEN),
 ];
 
-/// The changes in a response.
-struct DeltaPage {
-    rights: ReaderRights,
-    start: Since,
-    kinds: ObjectKinds,
-    /// Number of changes, in order.
-    change_count: usize,
-    /// The state that the response covers.
-    end_stamp: Stamp,
-    /// See [`DeltaPosition::read_start`].
-    read_start: Offset,
-}
-
-impl DeltaPage {
-    /// About `limit` changes. Those of one record stay together.
-    fn new(
-        image: &Image,
-        rights: ReaderRights,
-        cursor: DeltaCursor,
-        kinds: ObjectKinds,
-        limit: usize,
-    ) -> Result<Self, HttpError> {
-        let start = Since::new(image, cursor)?.for_reader(image, &rights);
-        let (mut end_stamp, mut change_count, mut read_start) = (end_stamp(image), 0, 0);
-        let (mut last_offset, mut newest_stamp) = (Offset::MAX, None);
-        for ObjectChange { stamp, .. } in
-            changes_from(image, start, kinds).filter(rights.object_filter(start.is_full_state))
-        {
-            if let Some(Stamp { time, .. }) = newest_stamp.filter(|_| stamp.offset > last_offset) {
-                end_stamp = Stamp { offset: last_offset + 1, time };
-                break;
-            }
-            newest_stamp = newest_stamp.max(Some(stamp));
-            change_count += 1;
-            if change_count == limit {
-                (last_offset, read_start) = if start.is_full_state {
-                    end_of_first_page(image, &rights, stamp.offset, limit)
-                } else {
-                    (stamp.offset, start.deleted_after + 1)
-                };
-            }
-        }
-        Ok(Self { rights, start, kinds, change_count, end_stamp, read_start })
-    }
-
-    fn is_empty(&self) -> bool {
-        self.change_count == 0 && !self.start.is_full_state
-    }
-
-    /// Where the next page begins.
-    fn end_position(&self) -> DeltaPosition {
-        let offset = self.end_stamp.offset;
-        DeltaPosition {
-            offset,
-            read_start: if offset < self.read_start { self.read_start } else { 0 },
-        }
-    }
-
-    /// The changes in the response, with `None` for each that is left out. They are found while they are sent, because a
-    /// slow reader would hold a list of them for long.
-    fn changes<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = Option<ObjectChange<'a>>> {
-        let (mut is_visible, mut remaining_count) =
-            (self.rights.object_filter(self.start.is_full_state), self.change_count);
-        let mut changes = changes_from(image, self.start, self.kinds);
-        iter::from_fn(move || {
-            let change = (remaining_count > 0)
-                .then(|| changes.next())?
-                .map(|it| Some(it).filter(&mut is_visible))?;
-            remaining_count -= usize::from(change.is_some());
-            Some(change)
-        })
-    }
-}
-
-/// All changes from this start on, in order.
-fn changes_from(
-    image: &Image,
-    start: Since,
-    kinds: ObjectKinds,
-) -> impl Iterator<Item = ObjectChange<'_>> {
-    let deleted_after = (!start.is_full_state).then_some(start.deleted_after);
-    let changes = image.changes_in_order(start.after_offset, kinds, deleted_after);
-    // The tombstone of a broker reports its end. A replaced incarnation is not a change here.
-    changes.filter(|change| !matches!(change.what, ChangedObject::Closed(..)))
-}
-
-/// The last offset of the first page of a full state that has its `limit` changes at `offset`, and the start of the read.
-///
-/// The next request must not need a tombstone that is gone, nor seem older than the caller's rights. So its cursor says when
-/// the read began. A caller without a limit may continue with a bare offset, so its page has all changes up to the oldest
-/// tombstones, and up to the last change of the rights.
-fn end_of_first_page(
-    image: &Image,
-    rights: &ReaderRights,
-    offset: Offset,
-    limit: usize,
-) -> (Offset, Offset) {
-    let complete_since =
-        stable_complete_since(image).max(rights.last_change_after(image, -1).unwrap_or(-1));
-    if offset < complete_since && limit < CHANGES_MAX {
-        (offset, image.end_offset())
-    } else {
-        (offset.max(complete_since), 0)
-    }
-}
-
-/// The offset from which differences will still be complete after [`DELETIONS_BETWEEN_PAGES`] more deletions.
-/// Each of them may displace the oldest tombstone.
-fn stable_complete_since(image: &Image) -> Offset {
-    let complete_since = image.complete_since();
-    if complete_since < 0 {
-        return complete_since;
-    }
-    let oldest_deletions =
-        image.deleted_since(complete_since, ObjectKinds::ALL).take(DELETIONS_BETWEEN_PAGES);
-    oldest_deletions.last().map_or(complete_since, |change| change.stamp.offset)
-}
-
 fn stream_page(
     context: &HttpContext,
     scheduler: &PollScheduler,
@@ -598,7 +458,7 @@ fn stream_page(
     let cursor = cursors.text(position, end_offset);
     let header_cursor = cursor.clone();
     let cache = scheduler.deltas_cache();
-    let DeltaPage { start: Since { is_full_state: full, .. }, end_stamp: end, .. } = page;
+    let (full, end) = (page.start.is_full_state, page.end_stamp);
     let mut response = response::stream_json(full, end, async move |body| {
         let empty_page = Deltas {
             next: cursor.clone(),

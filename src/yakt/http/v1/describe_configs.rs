@@ -27,6 +27,7 @@ use crate::http::response::{HttpError, JsonReply};
 use yakt_core::api::ReadRequest;
 use yakt_core::api::yakt_only::check_permission;
 use yakt_core::base::ids::{ApiKey, BrokerId, ConfigKind};
+use yakt_core::rules::access::acls::TOPIC;
 use yakt_core::rules::access::authorize::{AclOperation, AclResource, RequestAuthorizer};
 use yakt_core::rules::configs::config_keys;
 use yakt_core::rules::configs::{ConfigLayers, ConfigSource};
@@ -152,7 +153,7 @@ pub(crate) async fn get_broker_configs(
     }
     let mut configs = describe_resource_configs(&view, &requested_state, ConfigKind::Broker, name)?;
     if !RequestAuthorizer::of(&view, ApiKey::DescribeConfigs)
-        .may_with_all_topics(AclOperation::Describe)
+        .may_with_all(TOPIC, AclOperation::Describe)
     {
         configs.retain(|config| !can_name_topics(&config.name));
     }

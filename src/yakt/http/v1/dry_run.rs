@@ -1,5 +1,6 @@
 //! `POST /v1/plan`: what a Kafka request would do, without executing it.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::Extension;
@@ -110,7 +111,7 @@ pub(crate) async fn plan_request(
     let (Some(response), Ok(records)) = (response, result.metadata_records()) else {
         return Err(refusal::internal().into());
     };
-    let mut changes = describe::describe_changes(
+    let changes = describe::describe_changes(
         describe::ChangeAuthor::Other,
         state.image.end_offset(),
         &records,
@@ -119,7 +120,11 @@ pub(crate) async fn plan_request(
     );
     // The right to alter a configuration does not always include that to read it.
     let rights = reader.rights(&state)?;
-    changes.retain(|change| !change.action.starts_with("config.") || rights.sees_change(change));
+    let visible_part = |change: ChangeDescription| match change.action.starts_with("config.") {
+        true => rights.visible_part(&change, state.image.end_offset()).map(Cow::into_owned),
+        false => Some(change),
+    };
+    let mut changes = Vec::from_iter(changes.into_iter().filter_map(visible_part));
     let omitted_count = changes.len().saturating_sub(CHANGES_MAX);
     changes.truncate(CHANGES_MAX);
     let plan = PlanJson {

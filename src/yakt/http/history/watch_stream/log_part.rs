@@ -128,12 +128,13 @@ impl DescribedEntry {
         if !filter.matches_origin(&self.head.origin) {
             return None;
         }
-        let matches =
-            |position: &usize| filter.matches_change(&self.head.origin, &self.changes[*position]);
-        let mut positions: Vec<_> =
-            self.candidates(filter).iter().copied().filter(matches).collect();
-        positions.sort_unstable();
-        let changes = positions.into_iter().map(|position| self.changes[position].clone());
+        let EntryHead { origin, offset, .. } = &self.head;
+        let select = |position: &usize| {
+            Some((*position, filter.select_change(origin, *offset, &self.changes[*position])?))
+        };
+        let mut changes: Vec<_> = self.candidates(filter).iter().filter_map(select).collect();
+        changes.sort_unstable_by_key(|(position, _)| *position);
+        let changes = changes.into_iter().map(|(_, change)| change.into_owned());
         self.head.to_entry(batch, changes.collect(), filter, || self.effects.clone())
     }
 

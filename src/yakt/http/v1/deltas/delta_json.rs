@@ -7,11 +7,12 @@ use utoipa::ToSchema;
 use crate::http::auth::reader_rights::ReaderRights;
 use crate::http::openapi::schemas::{self, Components, UnionVariant};
 use crate::http::v1::json_views::{
-    AclJson, BrokerJson, ConfigJson, ControllerJson, CredentialJson, FeatureJson, PartitionJson,
-    ProducerIdsJson, QuotaJson, TokenJson, config_key, id, mechanism, quota_key,
+    AclJson, BrokerJson, ConfigJson, ControllerJson, CredentialJson, EndpointJson, FeatureJson,
+    PartitionJson, ProducerIdsJson, QuotaJson, StatusJson, TokenJson, config_key, id, mechanism,
+    quota_key,
 };
 use yakt_core::base::ids::Stamp;
-use yakt_core::image::{ChangedObject, DeletedObject, Image, ObjectChange};
+use yakt_core::image::{BrokerRegistration, ChangedObject, DeletedObject, Image, ObjectChange};
 use yakt_core::records::{DelegationTokenRecord, UserScramCredentialRecord};
 
 /// A change. If op is set, store the value under the kind and the key. If it is delete, remove that entry, if there is one.
@@ -40,12 +41,14 @@ macro_rules! delta_kinds {
         #[serde(untagged)]
         enum ValueJson {
             $($variant($value),)*
+            BrokerAddress(BrokerAddressJson),
         }
 
         impl ValueJson {
             fn kind(&self) -> &'static str {
                 match self {
                     $(Self::$variant(_) => $kind,)*
+                    Self::BrokerAddress(_) => "broker",
                 }
             }
         }
@@ -85,6 +88,30 @@ struct TopicIdJson {
     id: String,
 }
 
+/// What Kafka's Metadata has of a broker that is alive. Its fields are among those of [`BrokerJson`].
+#[derive(Serialize, ToSchema)]
+#[schema(as = DeltaBrokerJson)]
+struct BrokerAddressJson {
+    id: i32,
+    status: StatusJson,
+    fenced: bool,
+    rack: Option<String>,
+    endpoints: Vec<EndpointJson>,
+}
+
+impl From<&BrokerRegistration> for BrokerAddressJson {
+    fn from(broker: &BrokerRegistration) -> Self {
+        let endpoints = broker.end_points.iter().map(|endpoint| EndpointJson {
+            name: endpoint.name.clone(),
+            host: endpoint.host.clone(),
+            port: endpoint.port,
+            security_protocol: None,
+        });
+        let (id, rack, endpoints) = (broker.id.0, broker.rack.clone(), endpoints.collect());
+        Self { id, status: StatusJson::Alive, fenced: false, rack, endpoints }
+    }
+}
+
 /// A kind of object, as the OpenAPI document describes it.
 struct DeltaKind {
     /// The beginning of the names of its components.
@@ -105,7 +132,16 @@ enum Deletion {
 
 /// Makes a change a union by `kind` and `op`, with variants such as `PartitionSet` and `PartitionDelete`.
 pub(in crate::http) fn split_deltas_by_kind_and_op(components: &mut Components) {
-    let variants = all_kinds().into_iter().flat_map(|kind| {
+    // One component stands for both forms of a broker, because generators need one type for each kind.
+    let mut broker = components[&*BrokerJson::name()].clone();
+    broker["required"] = json!(["id", "status", "fenced", "endpoints"]);
+    broker["description"] =
+        "A broker. Without Describe on the cluster it is alive, and has only its rack beside the required fields.".into();
+    components.insert(BrokerAddressJson::name().into_owned(), broker);
+    let variants = all_kinds().into_iter().flat_map(|mut kind| {
+        if kind.value_name == BrokerJson::name() {
+            kind.value_name = BrokerAddressJson::name().into_owned();
+        }
         let variant = |op: &str, value| UnionVariant {
             name: format!("{}{op}", kind.type_name),
             fields: json!({
@@ -133,13 +169,18 @@ pub(in crate::http) fn split_deltas_by_kind_and_op(components: &mut Components) 
     components.remove(&*ValueJson::name());
 }
 
-/// [`change_to_json`] without the keys that this reader does not see.
+/// [`change_to_json`] without the keys and the fields that this reader does not see.
 pub(super) fn visible_delta(
     image: &Image,
     change: &ObjectChange<'_>,
     rights: &ReaderRights,
 ) -> DeltaJson {
     let mut delta = change_to_json(image, change);
+    if let (ChangedObject::Broker(broker, _), false) = (&change.what, rights.describes_cluster()) {
+        let value =
+            (!broker.fenced).then(|| ValueJson::BrokerAddress(BrokerAddressJson::from(*broker)));
+        return DeltaJson { op: if broker.fenced { "delete" } else { "set" }, value, ..delta };
+    }
     if let (ChangedObject::Config(resource, _), Some(ValueJson::Config(json))) =
         (&change.what, &mut delta.value)
     {

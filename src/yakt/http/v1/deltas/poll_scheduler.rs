@@ -27,6 +27,8 @@ use yakt_core::image::{Image, ObjectKinds};
 
 /// Most records or tombstones that a search on the HTTP thread looks at.
 pub(in crate::http) const SHORT_SEARCH_MAX: usize = 500;
+/// Most objects of a reader's own that a search on the HTTP thread looks at. It reads only the offset of most.
+pub(in crate::http) const SHORT_SELECTION_MAX: usize = 4 * SHORT_SEARCH_MAX;
 /// A response waits for another turn after this many bytes.
 const BYTES_PER_TURN: usize = 60 * 1024;
 

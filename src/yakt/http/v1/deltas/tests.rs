@@ -8,11 +8,15 @@ use axum::response::IntoResponse;
 use futures::{FutureExt, StreamExt};
 
 use super::delta_json::change_to_json;
+use super::poll_scheduler::SHORT_SEARCH_MAX;
 use super::*;
 use crate::http::held_responses::HeldPiece;
 use crate::http::legacy::changed_records::changed_records_by_key;
+use crate::http::response::end_stamp;
 use crate::system::response_memory::ResponseMemory;
 use yakt_core::base::ids::ConfigResource;
+use yakt_core::base::ids::Stamp;
+use yakt_core::image::ChangedObject;
 use yakt_core::image::visit_counter::measure_visits;
 use yakt_core::records::{PartitionRecord, RemoveTopicRecord};
 use yakt_core::rules::test_cluster::{TestCluster, topic_id};
@@ -30,8 +34,7 @@ fn full_page_is_followed_by_incremental_pages() {
     let mut cursor = DeltaCursor::Offset(0);
     let mut pages = Vec::new();
     while pages.len() < 5 {
-        let page = DeltaPage::new(&image, ReaderRights::default(), cursor, ObjectKinds::TOPIC, 1)
-            .expect("a span");
+        let page = find_page(&image, cursor, ObjectKinds::TOPIC, 1).expect("a span");
         pages.push((page.start.is_full_state, page.change_count));
         if page.end_stamp.offset == image.end_offset() {
             break;
@@ -53,14 +56,7 @@ fn deletion_between_pages_keeps_paging_incremental() {
     }
     let mut fixture = fixture.with_topic("b", &[&[1]]).with_topic("c", &[&[1]]);
     let page = |image: &Image, position| {
-        DeltaPage::new(
-            image,
-            ReaderRights::default(),
-            DeltaCursor::Page(position),
-            ObjectKinds::TOPIC,
-            1,
-        )
-        .expect("a span")
+        find_page(image, DeltaCursor::Page(position), ObjectKinds::TOPIC, 1).expect("a span")
     };
     let first_page = page(&fixture.image, DeltaPosition::default());
     fixture.write_records([RemoveTopicRecord { topic_id: topic_id("late") }]);
@@ -105,14 +101,7 @@ async fn future_record_timestamp_does_not_force_full_response() {
 fn topic_delta_is_unchanged_by_new_partitions() {
     let mut fixture = TestCluster::new().with_brokers(1).with_topic("a", &[&[1]]);
     let deltas = |image: &Image| {
-        let page = DeltaPage::new(
-            image,
-            ReaderRights::default(),
-            DeltaCursor::Offset(0),
-            ObjectKinds::TOPIC,
-            1,
-        )
-        .expect("a span");
+        let page = find_page(image, DeltaCursor::Offset(0), ObjectKinds::TOPIC, 1).expect("a span");
         let changes = page.changes(image).flatten();
         changes.map(|change| serde_json::json!(change_to_json(image, &change))).collect::<Vec<_>>()
     };
@@ -129,14 +118,7 @@ fn delta_page_iterates_changes_lazily() {
     let assignments: Vec<&[i32]> = vec![&[1]; 2_000];
     let image = TestCluster::new().with_brokers(1).with_topic("a", &assignments).image;
     let page = |limit| {
-        DeltaPage::new(
-            &image,
-            ReaderRights::default(),
-            DeltaCursor::Offset(0),
-            ObjectKinds::PARTITION,
-            limit,
-        )
-        .expect("a span")
+        find_page(&image, DeltaCursor::Offset(0), ObjectKinds::PARTITION, limit).expect("a span")
     };
     assert_eq!(page(1).changes(&image).flatten().count(), 1);
     let whole_page = page(CHANGES_MAX);
@@ -182,7 +164,7 @@ async fn counting_changes_does_not_block_commits() {
             done_sender.send(())
         });
         is_done.recv_timeout(Duration::from_secs(10)).expect("the next state is published");
-        let page = DeltaPage::new(&image, ReaderRights::default(), cursor, ObjectKinds::ALL, 1);
+        let page = find_page(&image, cursor, ObjectKinds::ALL, 1);
         std::future::ready(page.map(|page| (image, page)))
     };
     let (scheduler, wait) = (PollScheduler::default(), Duration::from_secs(WAIT_SECONDS_MAX));
@@ -261,4 +243,15 @@ async fn keyed_records_stream_in_chunks_without_duplicates() {
         assert_eq!(text.matches(&format!("\"{key}\":")).count(), 1, "{key}");
         assert_eq!(map[key]["deleted"].as_bool().unwrap_or_default(), deleted, "{key}");
     }
+}
+
+/// The page of a reader that sees everything.
+fn find_page(
+    image: &Image,
+    cursor: DeltaCursor,
+    kinds: ObjectKinds,
+    limit: usize,
+) -> Result<DeltaPage, HttpError> {
+    let start = Since::new(image, cursor)?;
+    Ok(DeltaPage::new(image, ReaderRights::default(), start, kinds, None, limit))
 }

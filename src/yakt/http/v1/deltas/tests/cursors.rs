@@ -84,8 +84,7 @@ fn limit_bounds_the_pages_that_are_older_than_all_tombstones() {
     let writer = CursorWriter::new(&published_state(&fixture.image, &[(1, 0)]));
     let page_after = |image: &Image, text: &str| {
         let cursor = DeltaCursor::Page(ClientCursor::parse(text).unwrap().position);
-        DeltaPage::new(image, ReaderRights::default(), cursor, ObjectKinds::PARTITION, 100)
-            .expect("a page")
+        find_page(image, cursor, ObjectKinds::PARTITION, 100).expect("a page")
     };
     let cursor_of = |page: &DeltaPage| writer.text(page.end_position(), fixture.image.end_offset());
     let first_page = page_after(&fixture.image, "0");

@@ -47,8 +47,7 @@ impl Follower {
     /// Reads a page, and compares it with [`expected_page`].
     fn read_page(&mut self, image: &Image, kinds: ObjectKinds, limit: usize) {
         let cursor = DeltaCursor::Page(self.position);
-        let page = DeltaPage::new(image, ReaderRights::default(), cursor, kinds, limit)
-            .expect("the offset exists");
+        let page = find_page(image, cursor, kinds, limit).expect("the offset exists");
         let to_json = |change| serde_json::to_value(change_to_json(image, &change)).expect("JSON");
         let changes: Vec<Value> = page.changes(image).flatten().map(to_json).collect();
         let (expected_end, expected_changes) = expected_page(image, page.start, kinds, limit);
@@ -216,7 +215,7 @@ fn count_page_visits(image: &Image, after_offset: Offset, limit: usize) -> (usiz
     let mut page = None;
     let visits = measure_visits(|| {
         let cursor = DeltaCursor::Offset(after_offset);
-        page = DeltaPage::new(image, ReaderRights::default(), cursor, ObjectKinds::ALL, limit).ok();
+        page = find_page(image, cursor, ObjectKinds::ALL, limit).ok();
         page.iter().flat_map(|page| page.changes(image).flatten()).for_each(drop);
     });
     (visits, page.expect("the offset exists"))
