@@ -79,6 +79,7 @@ class ChangeMaker:
             weights |= {
                 self.add_acl: 11,
                 self.add_exception: 2,
+                self.add_monitor: 1,
                 self.remove_acl: 5,
                 self.remove_acls_of_user: 1,
                 self.retire_resource: 2,
@@ -92,7 +93,8 @@ class ChangeMaker:
             # An ACL of another user ends the effect of allow.everyone.if.no.acl.found.
             for resource_type in ("Topic", "Group", "DelegationToken", "User"):
                 self.create_acl(replace(CLUSTER_ACL, resource_type=resource_type, name="*"))
-        for change in self.random.choices([self.add_acl, self.add_exception], [8, 1], k=self.random.randint(2, 10)):
+        changes = [self.add_acl, self.add_exception, self.add_monitor]
+        for change in self.random.choices(changes, [12, 2, 1], k=self.random.randint(2, 10)):
             change()
 
     def add_acl(self) -> None:
@@ -106,6 +108,16 @@ class ChangeMaker:
         allow = Acl("Topic", topic, False, Caller(user).principal, "*", "All", False)
         self.create_acl(allow)
         self.create_acl(replace(allow, operation=self.random.choice(["Describe", "DescribeConfigs"]), is_deny=True))
+
+    def add_monitor(self) -> None:
+        """Lets a user describe the cluster, its configuration, and all topics but a protected one."""
+        user, topic = self.random.choice(names.USERS), self.random.choice(list(self.topics))
+        describe = replace(CLUSTER_ACL, principal=Caller(user).principal, operation="Describe")
+        self.set_protection(topic, True)
+        self.create_acl(describe)
+        self.create_acl(replace(describe, operation="DescribeConfigs"))
+        self.create_acl(replace(describe, resource_type="Topic", name="*"))
+        self.create_acl(replace(describe, resource_type="Topic", name=topic, is_deny=True))
 
     def remove_acl(self) -> None:
         if drawn := self.drawn_acls():

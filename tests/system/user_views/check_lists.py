@@ -38,7 +38,9 @@ def check_moment(it: Comparison, moment: Moment) -> None:
         whole = set(filter(select, moment.facts))
         expected = set(filter(select, visible)) if 200 in statuses else set()
         if route == "/v1/topics":
-            expected = {fact for fact in expected if fact.resource in visible_topics}
+            # The configuration of a hidden topic is left out with the topic, so it does not count as hidden.
+            whole = {fact for fact in whole if fact.kind == "topics" or fact.resource in visible_topics}
+            expected &= whole
         route = route if offset is None else "lists with at"
         it.judge.check_status(route, it.rights, response, statuses)
         it.judge.compare(
