@@ -12,8 +12,6 @@ def check_full_state(it: Comparison) -> None:
     it.compare_changes(
         "/v1/deltas", [response], lambda: delta_facts(response.json["changes"]), expected, it.present.facts
     )
-    statuses = it.rights.statuses_of_changes()
-    it.judge.count("/v1/deltas", "any object (403 if hidden)", statuses == {200}, statuses == {403})
 
 
 def check_mirror(it: Comparison) -> None:

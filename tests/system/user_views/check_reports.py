@@ -40,9 +40,9 @@ def check_can_stop(it: Comparison) -> None:
 
 def stop_facts(report: Json) -> set[Fact]:
     partitions = report["partitions"]
-    settings = {
-        Fact("topic_configs", it["topic"], "min_isr", str(it["min_isr"])) for it in partitions if it.get("min_isr")
-    }
+    # The minimum of a single replica is 1 under every setting.
+    known = [it for it in partitions if len(it["replicas"]) > 1 and not it.get("is_min_isr_unknown")]
+    settings = {Fact("topic_configs", it["topic"], "min_isr", str(it["min_isr"])) for it in known}
     return settings | {Fact("topics", it["topic"], f"partition {it['partition']}") for it in partitions}
 
 
@@ -62,7 +62,8 @@ def check_plans(it: Comparison) -> None:
         # A refused request has no changes.
         whole = set() if response.json["answer"]["responses"][0]["errorCode"] else {fact}
         actual = {fact} if stored in response.text else set()
-        it.judge.compare("/v1/plan", it.rights, response, actual, whole & it.rights.stock.facts, whole)
+        expected = whole if it.sees_all_changes else whole & it.rights.stock.facts
+        it.judge.compare("/v1/plan", it.rights, response, actual, expected, whole)
 
 
 CHECKS = (check_reports, check_stored_state, check_can_stop, check_plans)

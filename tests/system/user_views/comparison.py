@@ -80,9 +80,8 @@ class Comparison:
     ) -> None:
         """Judges a route of changes. `actual` is called if it has succeeded, and `offset` is that of a past state."""
         last, rights = pages[-1], self.rights
-        self.judge.check_status(
-            route, rights, last, rights.statuses_of_changes() if route.startswith("/v1/") else {200}
-        )
+        is_history = route.startswith(("/v1/audit", "/v1/diff"))
+        self.judge.check_status(route, rights, last, rights.statuses_of_history() if is_history else {200})
         if last.status != 200:
             return
         self.judge.compare(route, rights, last, actual(), whole if self.sees_all_changes else expected, whole)

@@ -33,7 +33,7 @@ class Rights:
         if fact.kind in ACL_RESOURCE_TYPES:
             is_allowed = fact.resource in stock.allowed_names[fact.kind]
             is_public = offset is None or offset >= self.public_since(fact)
-            return is_allowed and is_public and (stock.describes_cluster or fact.subject != facts.PROTECTION)
+            return is_allowed and is_public
         match fact.kind:
             case "broker_configs":
                 is_default = fact.subject in self.topic_default_keys
@@ -76,8 +76,8 @@ class Rights:
             it for it in TOPICS if not any(self.sees(Fact(kind, it), offset) for kind in ("topics", "topic_configs"))
         ]
 
-    def statuses_of_changes(self) -> set[int]:
-        """The right statuses of deltas and the history. The owner of only a deleted token may be refused."""
+    def statuses_of_history(self) -> set[int]:
+        """The right statuses of the history. The owner of only a deleted token may be refused."""
         stock, visible_tokens = self.stock, list(filter(self.sees_token, self.tokens))
         has_right = stock.describes_cluster or stock.describes_cluster_configs or stock.alters_cluster
         if has_right or any(stock.allowed_names.values()) or facts.of_kinds(stock.facts, "tokens"):

@@ -211,9 +211,6 @@ impl<'a> PermissionCheck<'a> {
         // The record that clears the eligible leader replicas has its topic as the key, or none for all topics.
         let topic = change.topic.as_deref().unwrap_or(&change.key);
         match change.action.split_once('.').unwrap_or_default() {
-            ("topic", "protect" | "unprotect") => {
-                self.limits.describes_cluster && self.sees_topic(topic)
-            }
             ("topic" | "partition", _) if !topic.is_empty() => self.sees_topic(topic),
             ("config", _) => parse_config_key(&change.key).is_some_and(|resource| {
                 let mut keys = change.values.keys();

@@ -107,9 +107,12 @@ pub(crate) async fn get_diff(
             (&from_state.image, to_state.as_ref().map_or(&log.image, |past| &past.image));
         let page = skip..skip.saturating_add(limit);
         let (mut changes, mut match_count) = (Vec::new(), 0);
-        let past_offset = from.end_offset().min(to.end_offset()) - 1;
         let mut add_if_on_page = |change: ChangeDescription| {
-            let part = rights.visible_part(&change, past_offset);
+            // A new object or key shows nothing of the first state.
+            let is_new = change.before.is_empty()
+                && matches!(change.action, "topic.create" | "config.set" | "token.set");
+            let shown_end = to.end_offset().min(if is_new { to } else { from }.end_offset());
+            let part = rights.visible_part(&change, shown_end - 1);
             if let Some(part) = part.filter(|part| filter.matches_change_and_text(part)) {
                 changes.extend(page.contains(&match_count).then(|| part.into_owned()));
                 match_count += 1;

@@ -53,6 +53,9 @@ async fn topic_that_had_acls_does_not_become_public_in_the_past() {
         create_topic(&node, "secret").await;
         let entries = get(&node, "bob", "/v1/audit?topic=secret").await["entries"].take();
         assert_eq!(entries.as_array().unwrap().len(), 1, "{entries}");
+        let diff = get(&node, "bob", &format!("/v1/diff?from={at}&topic=secret")).await;
+        let changes = &diff["changes"];
+        assert_eq!((&changes[0]["action"], &changes[1]), (&json!("topic.create"), &Value::Null));
         // An ACL shows the past too.
         allow_operation(&node, "bob", Describe, Some("secret")).await;
         assert_eq!(send(&node, "bob", &format!("/v1/topics/secret?at={at}"), "").await.status, 200);
