@@ -1,10 +1,11 @@
 //! A controller with a new disk sends readers of the earlier history to another voter.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use testkit::cluster::{Cluster, Environment, Subject};
 use testkit::http::{HttpResponse, TIMEOUT, send_request};
+use tokio::time::Instant;
 
 use crate::binary::{YAKT, successful_stdout};
 use crate::ports;

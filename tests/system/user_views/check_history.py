@@ -74,7 +74,9 @@ def sees_difference(it: Comparison, fact: Fact, first: Moment, second: Moment, h
         return True
     offsets = [change.offset or 0 for change in history if change.resource == fact.resource]
     offsets = [offset for offset in offsets if first.offset <= offset < second.offset]
-    if all(offset >= since for offset in offsets):
+    # A difference has the old values, and those of the first state are hidden.
+    existed = any(other.resource == fact.resource and other.kind != "acls" for other in first.facts)
+    if not existed and all(offset >= since for offset in offsets):
         return True
     exists = any(other.resource == fact.resource and other.kind != "acls" for other in second.facts)
     return None if exists or any(offset >= since for offset in offsets) else False

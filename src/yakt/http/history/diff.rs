@@ -110,7 +110,10 @@ pub(crate) async fn get_diff(
         let mut add_if_on_page = |change: ChangeDescription| {
             // A new object or key shows nothing of the first state.
             let is_new = change.before.is_empty()
-                && matches!(change.action, "topic.create" | "config.set" | "token.set");
+                && matches!(
+                    change.action,
+                    "topic.create" | "topic.protect" | "config.set" | "token.set"
+                );
             let shown_end = to.end_offset().min(if is_new { to } else { from }.end_offset());
             let part = rights.visible_part(&change, shown_end - 1);
             if let Some(part) = part.filter(|part| filter.matches_change_and_text(part)) {
