@@ -95,9 +95,12 @@ class CombinedCluster(StockCluster):
         self.yakt(*words, fails=True)  # the directory is in use
         # The brokers of the servers that are left stay a majority's until the last one.
         leader = until("a controller leads", lambda: self.leader_of(self.controller_addresses.values()))
-        for id, server in self.brokers.items():
-            if id != leader:
-                server.kill()
+        followers = [server for id, server in self.brokers.items() if id != leader]
+        # The leader resigns three seconds after its last fetch, so no kill waits for the end of another process.
+        for server in followers:
+            server.process.kill()
+        for server in followers:
+            server.ensure_stopped()
         follower.wait_line(f"Stop controller {leader} now")
         self.brokers[leader].kill()
         assert follower.process.wait(TIMEOUT_SECONDS) == 0
