@@ -83,6 +83,7 @@ async fn history_before_a_new_disk_is_read_at_another_voter() {
         format!("/v1/topics?at={cursor}"),
         format!("/v1/diff?from={cursor}"),
         format!("/v1/watch?after={cursor}"),
+        "/v1/timeline?from=-1h".to_owned(),
     ];
     for path in &paths {
         let response = get(&address, path).await;
@@ -103,6 +104,12 @@ async fn history_before_a_new_disk_is_read_at_another_voter() {
         let lines = successful_stdout(env.yakt_command().args(tail).output().unwrap());
         assert!(lines.contains("= 4711") && lines.contains("= 4712"), "{lines}");
     }
+
+    // A restore reads the log of the leader.
+    let restore =
+        ["restore", &cluster.nodes[node].address, "--at", cursor.split('-').next().unwrap()];
+    let plan = successful_stdout(env.yakt_command().args(restore).output().unwrap());
+    assert!(plan.contains("4711"), "{plan}");
 
     // Under these limits the node would have deleted that part anyway.
     for limit in ["ms=0\n", "ms=-1\nyakt.history.retention.bytes=1\n"] {

@@ -198,7 +198,7 @@ fn load_images_from_log(
 ) -> anyhow::Result<(Image, Image)> {
     let last_image = source.image()?;
     let state_at = |option: &TimeOption| {
-        let position = option.log_position(last_image.end_offset())?;
+        let position = option.start_position(last_image.end_offset())?;
         let is_reached = |end_offset, time| match position {
             OffsetOrTime::Offset(target) => end_offset <= target,
             OffsetOrTime::Time(target) => time <= target,

@@ -236,11 +236,9 @@ fn tail_log(args: &TailArgs, source: &MetadataSource, printer: &mut Printer) -> 
     // Records identify topics by id. A file without the beginning of the log does not name all of them.
     let last_image = source.image().unwrap_or_default();
     let end_offset = last_image.end_offset();
-    let position = |option: Option<&TimeOption>| {
-        option.map(|option| option.log_position(end_offset)).transpose()
-    };
-    let start_position = position(args.since.as_ref())?;
-    let end_position = position(args.until.as_ref().filter(|option| !option.is_now()))?;
+    let start_position = args.since.as_ref().map(|it| it.start_position(end_offset)).transpose()?;
+    let until = args.until.as_ref().filter(|option| !option.is_now());
+    let end_position = until.map(|it| it.end_position(end_offset)).transpose()?;
     let mut state = source.first_state().ok();
     let mut names = ReplayedNames::new(state.clone().unwrap_or_default(), last_image);
     let mut log_start = LogStartCheck::new(start_position);

@@ -72,15 +72,26 @@ impl TimeOption {
     }
 
     /// The position in a log that ends at this offset.
-    pub(super) fn log_position(&self, log_end: Offset) -> Result<OffsetOrTime> {
+    fn log_position(&self, log_end: Offset) -> Result<OffsetOrTime> {
         if let Some(typed_time) = self.parsed_time {
             return Ok(OffsetOrTime::Time(typed_time.time));
         }
         let (position, warning) =
             OffsetOrTime::parse(&self.text, self.now, log_end).map_err(anyhow::Error::msg)?;
-        let warning = warning.or_else(|| position.beyond_end_warning(log_end));
         warning.iter().for_each(|message| print_warning(message));
         Ok(position)
+    }
+
+    /// Works like `log_position`, but refuses an offset beyond the end: nothing would seem to have changed since then.
+    pub(super) fn start_position(&self, log_end: Offset) -> Result<OffsetOrTime> {
+        let position = self.log_position(log_end)?;
+        position.beyond_end_text(log_end).map_or(Ok(position), |text| Err(anyhow::Error::msg(text)))
+    }
+
+    /// Works like `start_position`, but takes a large offset for the end of the log, unless it looks like a date.
+    pub(super) fn end_position(&self, log_end: Offset) -> Result<OffsetOrTime> {
+        let position = self.log_position(log_end)?;
+        if position.as_date().is_some() { self.start_position(log_end) } else { Ok(position) }
     }
 
     /// The position, unless it is a number that can be an offset or a Unix time.

@@ -56,7 +56,8 @@ impl HttpClient {
         keys.tls = keys.tls.filter(|_| listener.is_tls);
         ensure!(
             keys.tls.is_some() || !listener.is_tls,
-            "{listener} uses TLS: name a properties file with a trust store as --command-config"
+            "{listener} uses TLS: name a properties file as --command-config that has a trust store, and \
+             security.protocol=SSL or SASL_SSL"
         );
         let credentials = match HttpClientCredentials::from_security_keys(&keys).transpose()? {
             Some(_) if !may_send_login => Some(HttpClientCredentials::Withheld),

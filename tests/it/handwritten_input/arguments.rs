@@ -72,8 +72,9 @@ fn arguments_are_accepted_or_the_cause_is_named() {
     assert!(response.contains(r#""throttle":50,"#), "{response}");
     node.stop();
     let output = run_yakt(root, &["tail", "data", "--since", "5000000"]);
-    let warning = String::from_utf8(output.stderr).unwrap();
-    assert!(warning.contains("5000000 is read as an offset, and the log ends at"), "{warning}");
+    let error = String::from_utf8(output.stderr).unwrap();
+    assert!(error.contains("5000000 is read as an offset, and the log ends at"), "{error}");
+    assert_eq!(output.status.code(), Some(1));
 }
 
 #[test]

@@ -208,7 +208,6 @@ async fn compare_mirrors_with_lists(seed: u64, allows_everyone: bool, step_count
     let node =
         start_node(&USERS, &format!("allow.everyone.if.no.acl.found={allows_everyone}")).await;
     node.submit_write(requests::set_quota_request(None, "producer_byte_rate", 1.0), 1).await;
-    // Otherwise everyone has Alter on the cluster.
     allow_operation(&node, "other", Create, None).await;
     let mirror = |user, cursor_field| Mirror {
         user,
@@ -267,8 +266,10 @@ async fn compare_mirrors_with_lists(seed: u64, allows_everyone: bool, step_count
         for (user, mirrors) in USERS.into_iter().zip(&mut mirrors) {
             let context = format!("seed {seed}, step {step}, {user}");
             let mut expected = listed_objects(&node, user, &TOPICS).await;
-            // A user with Alter on the cluster sees everything.
-            if send(&node, user, "/v1/snapshots", "").await.status == 200 {
+            // A user with an ACL for Alter on the cluster sees everything.
+            let image = node.context.published.borrow().image.clone();
+            let has_cluster_acl = image.acls().any(|acl| acl.resource_type == CLUSTER);
+            if has_cluster_acl && send(&node, user, "/v1/snapshots", "").await.status == 200 {
                 expected = listed_objects(&node, "admin", &TOPICS).await;
             }
             let is_affected = |principal: &&str| {

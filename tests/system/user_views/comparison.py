@@ -49,8 +49,8 @@ class Comparison:
 
     @property
     def sees_all_changes(self) -> bool:
-        """Unlike a broker, the routes of changes show everything to a user with Alter on the cluster."""
-        return self.rights.stock.alters_cluster
+        """Unlike a broker, the routes of changes show everything to a user with an ACL for Alter on the cluster."""
+        return self.rights.stock.alters_cluster and bool(self.rights.acls.covering("Cluster", "kafka-cluster"))
 
     def send(self, path: str, body: object = None) -> Response:
         return self.reader.http.send(path, body)

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 
+use super::SHORT_HISTORY_HINT;
 use super::deleted_topics::DeletedTopics;
 use super::fetch_cluster_state::{ChangeObserver, ClusterState, ReadFrom};
 use crate::client::kafka_client::BootstrapControllers;
@@ -107,7 +108,7 @@ impl Comparison {
         }
         bail!(
             "the history does not have that moment: its oldest state is at offset {} ({}). Use {option} {0}, or name a \
-             backup with --from",
+             backup with --from. {SHORT_HISTORY_HINT}",
             oldest.offset,
             utc(oldest.time)
         )

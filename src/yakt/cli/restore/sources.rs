@@ -181,7 +181,7 @@ fn find_moment(
         None => {
             let state =
                 block_on(ClusterState::read(&controllers.security, &controllers.servers, None))??;
-            option.log_position(state.image.end_offset())?
+            option.start_position(state.image.end_offset())?
         }
     };
     match position {

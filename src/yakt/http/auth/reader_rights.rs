@@ -1,6 +1,6 @@
 //! The rights of a caller that reads changes: deltas, the history, its differences, and its stream.
 //!
-//! A caller with `Alter` on the cluster sees everything, because it could give itself any ACL. Others see
+//! A caller with an ACL for `Alter` on the cluster sees everything, because it could give itself any other. Others see
 //! [what Kafka's requests show them](super::visible_changes). The present ACLs decide, also for changes of the past, so a
 //! cursor is valid only [while they stay the same](super::rights_changes).
 //!
@@ -28,16 +28,17 @@ use yakt_core::base::locks::lock;
 use yakt_core::base::refusal;
 use yakt_core::image::ObjectKinds;
 use yakt_core::rules::ReadContext;
-use yakt_core::rules::access::acls::{DELEGATION_TOKEN, GROUP, TOPIC, USER};
+use yakt_core::rules::access::acls::{CLUSTER, DELEGATION_TOKEN, GROUP, TOPIC, USER};
 use yakt_core::rules::access::authorize::{AclOperation, AclResource, RequestAuthorizer};
 
 /// The permissions of these routes, for the documentation.
 pub(in crate::http) const PERMISSIONS: &str = "that of the list of each object; other objects are left out. Producer ids and \
-    the authors of changes need Describe on the cluster. Alter on the cluster shows everything";
+    the authors of changes need Describe on the cluster. An ACL for Alter on the cluster shows everything";
 
 /// What the ACLs allow a caller as a whole.
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
+    /// Whether an ACL allows that. `allow.everyone.if.no.acl.found` alone does not open the topics that have ACLs.
     pub(super) alters_cluster: bool,
     pub(super) describes_cluster: bool,
     pub(super) describes_cluster_configs: bool,
@@ -57,7 +58,8 @@ impl Limits {
         use AclOperation::{Alter, Describe, DescribeConfigs, DescribeTokens};
         let may = |operation| authorizer.may_also(operation, AclResource::Cluster);
         Self {
-            alters_cluster: may(Alter),
+            alters_cluster: may(Alter)
+                && authorizer.own_entries(CLUSTER).any(|it| authorizer.is_subject_of(it, Alter)),
             describes_cluster: may(Describe),
             describes_cluster_configs: may(DescribeConfigs),
             describes_topic_defaults: sample_names(authorizer, TOPIC)

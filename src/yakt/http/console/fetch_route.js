@@ -8,7 +8,11 @@ const REQUEST_TIMEOUT_MS = 30_000;
 const CONFIRM_AGAIN_AFTER_MS = 2000;
 /** The routes that describe the node itself, and need no leader. */
 const WITHOUT_LEADER = /^\/v1\/(health|quorum|time)(\?|$)/;
-/** The option for the node's own state. The node's error names it if the leader is what it lacks. */
+/** How the node says that the leader is what it lacks (`unconfirmed_error` in `read_confirmation.rs`). */
+const LACKS_LEADER = "This node cannot confirm";
+/** How it says that another node has this part of the history (`history_gap.rs`). That lasts for days. */
+const LACKS_HISTORY = "This node has no changes before";
+/** The option for the node's own state. */
 export const UNCONFIRMED_OPTION = "consistent=false";
 /** How the node names a missing ACL (`missing_acl_error` in `required_acls.rs`). */
 const MISSING_ACL = / the operation (\w+ on .+?), or /;
@@ -31,7 +35,8 @@ export class RequestError extends Error {
  * @param {Problem | null} problem
  */
 export const isTemporary = (problem) =>
-  problem !== null && ([0, 408, 429].includes(problem.status) || problem.status >= 500);
+  problem !== null &&
+  ([0, 408, 429].includes(problem.status) || (problem.status >= 500 && !problem.text.startsWith(LACKS_HISTORY)));
 
 /**
  * Asks a route of this node.
@@ -58,9 +63,15 @@ export async function fetchRoute(path, signal) {
  */
 export const ask = async (path) => (await fetchRoute(path)).data;
 
+/**
+ * Asks for this node's own history, also if another node has more.
+ * @param {string} path  with a query
+ */
+export const askOwnHistory = (path) => fetchJson(`${path}&${UNCONFIRMED_OPTION}`);
+
 /** @param {unknown} error */
 const isForLackOfLeader = (error) =>
-  error instanceof RequestError && error.problem.status === 503 && error.message.includes(UNCONFIRMED_OPTION);
+  error instanceof RequestError && error.problem.status === 503 && error.message.startsWith(LACKS_LEADER);
 
 /** A failing confirmation can take ten seconds, so one request tries it for all. */
 async function awaitLeader() {

@@ -1,7 +1,7 @@
 // The time that the page shows, over all screens: how much was changed when, and the way to any moment of it.
 
 import { address, go, iso } from "./address.js";
-import { ask } from "./fetch_route.js";
+import { ask, askOwnHistory } from "./fetch_route.js";
 import { day, exactly, hourAndMinute, many, when, zone } from "./format.js";
 import { live } from "./live.js";
 import { html, useAddress, useLive } from "./request.js";
@@ -92,7 +92,7 @@ export function TimeBar({ first }) {
       const now = { commits: live.now.commits, time: Date.now() };
       if (document.hidden || (now.commits === last.commits && now.time - last.time < every)) return;
       last = now;
-      ask(`/v1/timeline?slots=${SLOTS}&${range(span, address.now.at, first)}`).then(
+      askOwnHistory(`/v1/timeline?slots=${SLOTS}&${range(span, address.now.at, first)}`).then(
         (/** @type {Timeline} */ line) => {
           if (!isWanted) return;
           setLine(line);

@@ -207,18 +207,11 @@ fn deleted_history_warning(
     log: &CommittedLog,
     from: OffsetOrTime,
 ) -> anyhow::Result<Option<String>> {
-    let first_offset = log.first_offset();
-    if first_offset == 0 {
+    if !log.begins_after(from)? {
         return Ok(None);
     }
-    let first_time = log.time_at_offset(first_offset)?;
-    let is_earlier = match from {
-        OffsetOrTime::Offset(offset) => offset < first_offset,
-        OffsetOrTime::Time(time) => time < first_time,
-    };
-    let time = utc(first_time);
-    Ok(is_earlier
-        .then(|| format!("This node has no changes before offset {first_offset} ({time}).")))
+    let (offset, time) = (log.first_offset(), utc(log.time_at_offset(log.first_offset())?));
+    Ok(Some(format!("This node has no changes before offset {offset} ({time}).")))
 }
 
 async fn read_log<T: Send + 'static>(

@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 use super::change_filter::ChangeFilter;
 use super::committed_log::CommittedLog;
 use super::deleted_names::DeletedNames;
+use super::history_gap::GapCheck;
 use super::log_index::{ChangeCounts, LogIndex, ReadBudget};
 use super::offset_or_time::{OffsetOrTime, PositionParser};
 use super::work_queue::WorkQueue;
@@ -90,6 +91,7 @@ pub(crate) async fn get_timeline(
     Extension(names): Extension<DeletedNames>,
     reader: ChangeReader,
     positions: PositionParser,
+    gap_check: GapCheck,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<TimelineQuery>>,
 ) -> Result<JsonReply<TimelineJson>, HttpError> {
     let TimelineQuery { from, to, slots, filter } = query;
@@ -117,7 +119,8 @@ pub(crate) async fn get_timeline(
             OffsetOrTime::Time(time) => Ok(time),
         };
         let to = to.map_or(Ok(now_ms), time)?;
-        let from = from.map_or(Ok(to - DEFAULT_RANGE_MS), time)?;
+        let start = from.unwrap_or(OffsetOrTime::Time(to - DEFAULT_RANGE_MS));
+        let from = time(start)?;
         let timeline = count_changes(
             &log,
             &TimelineRange { start_ms: from, end_ms: to.max(from + 1), slot_count },
@@ -128,9 +131,13 @@ pub(crate) async fn get_timeline(
         if filter != ChangeFilter::default() {
             log.warn_of_unknown_names(&positions.warnings);
         }
-        timeline
+        Ok((timeline?, log.begins_after(start)?))
     };
-    Ok(JsonReply { body: queue.run(count).await?, stamp })
+    let (body, is_cut) = queue.run(count).await?;
+    if is_cut && let Some(gap) = gap_check.find_gap(&state).await {
+        return Err(gap);
+    }
+    Ok(JsonReply { body, stamp })
 }
 
 /// Counts the newest parts of the log first, up to the limit for one response.

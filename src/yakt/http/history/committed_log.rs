@@ -85,6 +85,15 @@ impl CommittedLog {
         self.first_offset
     }
 
+    /// Whether changes from this position on are missing, because they are older than the first offset. Blocks.
+    pub(super) fn begins_after(&self, position: OffsetOrTime) -> Result<bool> {
+        Ok(self.first_offset > 0
+            && match position {
+                OffsetOrTime::Offset(offset) => offset < self.first_offset,
+                OffsetOrTime::Time(time) => time < self.time_at_offset(self.first_offset)?,
+            })
+    }
+
     /// The offset behind the last record.
     pub(crate) fn end_offset(&self) -> Offset {
         self.end_stamp.offset

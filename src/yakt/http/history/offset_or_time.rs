@@ -88,8 +88,8 @@ impl OffsetOrTime {
         Ok((Self::Offset(number), warning))
     }
 
-    /// A warning if this is an offset beyond `log_end`. It can be a date without hyphens.
-    pub(crate) fn beyond_end_warning(self, log_end: Offset) -> Option<String> {
+    /// A sentence if this is an offset beyond `log_end`. It can be a date without hyphens.
+    pub(crate) fn beyond_end_text(self, log_end: Offset) -> Option<String> {
         let Self::Offset(offset) = self else { return None };
         let hint = self.as_date().map(|date| format!("; for the date, write {date}"));
         (offset > log_end).then(|| {
@@ -187,7 +187,7 @@ impl PositionParser {
         let [from, to] = range;
         let mut positions = from.into_iter().chain(to.filter(|to| to.as_date().is_some()));
         let end = context.current_state().image.end_offset();
-        match positions.find_map(|position| position.beyond_end_warning(end)) {
+        match positions.find_map(|position| position.beyond_end_text(end)) {
             Some(reason) => Err(HttpError::bad_request(format!("{reason}."))),
             None => Ok(range),
         }

@@ -10,7 +10,11 @@ use super::*;
 async fn topic_that_had_acls_does_not_become_public_in_the_past() {
     for (acl_name, pattern_type) in [("secret", 3), ("sec", PREFIXED)] {
         let node = start_node(&["ann", "bob"], "allow.everyone.if.no.acl.found=true").await;
-        allow_operation(&node, "other", Create, None).await;
+        // Without an ACL, the default allows everyone Alter on the cluster. The history then has all ACLs.
+        let has_cluster_acl = pattern_type != PREFIXED;
+        if has_cluster_acl {
+            allow_operation(&node, "other", Create, None).await;
+        }
         let mut acl =
             requests::create_acl_request((TOPIC, acl_name), "User:ann", Read as i8, ALLOW);
         acl.creations[0].resource_pattern_type = pattern_type;
@@ -19,6 +23,7 @@ async fn topic_that_had_acls_does_not_become_public_in_the_past() {
         for topic in topics {
             create_topic(&node, topic).await;
         }
+        assert!(!send(&node, "bob", "/v1/deltas", "").await.body.contains("secret"));
         let at = send(&node, "bob", "/v1/topics", "").await.metadata_offset();
         for topic in topics {
             node.submit_write(requests::delete_topic_request(topic), 6).await;
