@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use base64::prelude::{BASE64_STANDARD, Engine};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 
@@ -14,6 +15,8 @@ const PREFIX_BYTES_MAX: usize = 1024;
 /// One client.
 pub(crate) struct HttpReader {
     address: String,
+    /// The line of the header `Authorization`, or nothing.
+    login: String,
     /// `None` after the node has closed the connection.
     stream: Option<BufReader<TcpStream>>,
 }
@@ -48,7 +51,14 @@ impl ResponseSummary {
 
 impl HttpReader {
     pub(crate) async fn connect(address: &str) -> Result<Self> {
-        Ok(Self { address: address.to_owned(), stream: Some(open_stream(address).await?) })
+        let stream = Some(open_stream(address).await?);
+        Ok(Self { address: address.to_owned(), login: String::new(), stream })
+    }
+
+    /// Sends this user and password with each further request.
+    pub(crate) fn log_in(&mut self, user: &str, password: &str) {
+        let credentials = BASE64_STANDARD.encode(format!("{user}:{password}"));
+        self.login = format!("Authorization: Basic {credentials}\r\n");
     }
 
     /// Sends a request, and reads the whole response.
@@ -63,8 +73,9 @@ impl HttpReader {
             None => open_stream(&self.address).await?,
         };
         let request = format!(
-            "{method} {path} HTTP/1.1\r\nHost: {}\r\nContent-Length: {}\r\n\r\n{body}",
+            "{method} {path} HTTP/1.1\r\nHost: {}\r\n{}Content-Length: {}\r\n\r\n{body}",
             self.address,
+            self.login,
             body.len()
         );
         stream.write_all(request.as_bytes()).await?;

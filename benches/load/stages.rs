@@ -29,6 +29,7 @@ pub(crate) mod scale;
 mod secured;
 mod migration;
 mod stock_broker;
+mod team_polls;
 mod topics;
 
 use std::panic::AssertUnwindSafe;
@@ -78,6 +79,8 @@ pub(crate) enum Stage {
     Polls,
     /// One change reaches 10,000 waiting polls or streams
     ManyPolls,
+    /// 1,000 users with few rights poll a million partitions while a broker fails
+    TeamPolls,
     /// Small reads over HTTP at a follower, beside etcd if it is installed
     ConsistentReads,
     /// Metadata for one topic and for all, beside a warm stock broker
@@ -250,6 +253,7 @@ async fn measure_stage(
         Stage::Propagate => propagate::measure_propagation(subject, env, workload, results).await,
         Stage::Scale => scale::measure_scaling(subject, env, workload, results).await,
         Stage::ManyPolls => many_polls::measure_many_polls(env, results).await,
+        Stage::TeamPolls => team_polls::measure_team_polls(env, results).await,
         Stage::ConsistentReads => {
             consistent_reads::measure_consistent_reads(env, workload, results).await
         }

@@ -60,6 +60,9 @@ const TABLES: &[(&str, &str, &[&str])] = &[
         "many.watch.all", "many.watch.write", "many.watch.http_write", "many.watch.kb",
         "many.filters.cpu", "many.slow.mb",
     ]),
+    (BENCHMARKS, "teams", &[
+        "teams.full.small", "teams.full.large", "teams.failure.all", "teams.failure.cpu", "teams.failure.administrators_cpu",
+    ]),
 ];
 
 /// A generated part of a page: all that stands between two fixed texts.

@@ -36,12 +36,12 @@ const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
 const FETCH_BYTES: i32 = 8 * 1024 * 1024;
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:node\n";
 /// Kafka's numbers in ACLs.
-const TOPIC: i8 = 2;
+pub(super) const TOPIC: i8 = 2;
 const CLUSTER: i8 = 4;
-const LITERAL: i8 = 3;
-const PREFIXED: i8 = 4;
+pub(super) const LITERAL: i8 = 3;
+pub(super) const PREFIXED: i8 = 4;
 const ALL: i8 = 2;
-const READ: i8 = 3;
+pub(super) const READ: i8 = 3;
 const DESCRIBE: i8 = 8;
 const CLUSTER_ACTION: i8 = 9;
 const ALLOW: i8 = 3;
@@ -80,25 +80,33 @@ pub(super) async fn measure_secured_path(
     Ok(())
 }
 
+/// An ACL that allows a user an operation from all hosts.
+pub(super) fn allow(
+    resource_type: i8,
+    name: &str,
+    pattern_type: i8,
+    user: &str,
+    operation: i8,
+) -> AclCreation {
+    AclCreation::default()
+        .with_resource_type(resource_type)
+        .with_resource_name(name.to_owned().into())
+        .with_resource_pattern_type(pattern_type)
+        .with_principal(format!("User:{user}").into())
+        .with_host("*".into())
+        .with_operation(operation)
+        .with_permission_type(ALLOW)
+}
+
 /// The user `app` may do everything with the topics of the benchmark, and read the metadata log.
 async fn add_acls(client: &mut Client) -> Result<()> {
-    let acl = |resource_type, name: &str, pattern_type, user: &str, operation| {
-        AclCreation::default()
-            .with_resource_type(resource_type)
-            .with_resource_name(name.to_owned().into())
-            .with_resource_pattern_type(pattern_type)
-            .with_principal(format!("User:{user}").into())
-            .with_host("*".into())
-            .with_operation(operation)
-            .with_permission_type(ALLOW)
-    };
-    let mut acls = vec![acl(TOPIC, NAME_PREFIX, PREFIXED, "app", ALL)];
+    let mut acls = vec![allow(TOPIC, NAME_PREFIX, PREFIXED, "app", ALL)];
     acls.extend(
         [DESCRIBE, CLUSTER_ACTION]
-            .map(|operation| acl(CLUSTER, "kafka-cluster", LITERAL, "app", operation)),
+            .map(|operation| allow(CLUSTER, "kafka-cluster", LITERAL, "app", operation)),
     );
     acls.extend((acls.len()..ACLS).map(|number| {
-        acl(
+        allow(
             TOPIC,
             &format!("other-{number}"),
             LITERAL,
