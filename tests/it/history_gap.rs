@@ -95,6 +95,10 @@ async fn history_before_a_new_disk_is_read_at_another_voter() {
     let page = get(&address, "/v1/audit?q=4712").await.json();
     assert_eq!(page["entries"].as_array().unwrap().len(), 1, "{page}");
     assert_eq!(get(&address, &format!("/v1/audit?to={}", page["next"])).await.status, 503);
+    let cluster_now = get(&address, "/v1/cluster").await;
+    let past =
+        get(&address, &format!("/v1/cluster?at={}", page["entries"][0]["offset"])).await.json();
+    assert!(past["controller"].is_i64() && past["controller"] == cluster_now.json()["controller"]);
     let own_history = get(&address, "/v1/audit?from=-1h&consistent=false").await;
     assert!(own_history.status == 200 && own_history.body.contains("no changes before offset"));
 

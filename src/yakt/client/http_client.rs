@@ -163,7 +163,9 @@ impl HttpClient {
             self.credentials,
             None | Some(HttpClientCredentials::Withheld | HttpClientCredentials::Operator(_))
         );
-        listener.is_tls == self.listener.is_tls
+        // The operator's client trusts only the process in its directory, and has no trust store for other nodes.
+        let is_operator = matches!(self.credentials, Some(HttpClientCredentials::Operator(_)));
+        listener.is_tls == (self.listener.is_tls && !is_operator)
             && match listener.is_loopback() {
                 true => self.listener.is_loopback(),
                 false => listener.is_tls || !sends_login,

@@ -132,6 +132,8 @@ pub(super) const BROKERS: &CsvFormat = &CsvFormat {
         "in_controlled_shutdown",
         "demoted",
         "changed_at",
+        "leader_skew_percent",
+        "replica_skew_percent",
         "log_dirs",
         "bytes",
         "fullest_disk_percent",

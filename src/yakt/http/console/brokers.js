@@ -72,16 +72,14 @@ const SKEW_MARKED_PERCENT = 20;
 /**
  * Two columns: a count, and its difference from the average of some brokers.
  * @param {"Leader" | "Replica"} what
- * @param {any[]} compared
  * @returns {import("./parts.js").Column[]}
  */
-function countAndSkew(what, compared) {
+function countAndSkew(what) {
   const name = what.toLowerCase();
   const count = (/** @type {any} */ broker) => broker[`${name}_count`];
-  const average = compared.reduce((sum, broker) => sum + count(broker), 0) / compared.length;
   const skew = (/** @type {any} */ broker) => {
-    if (!compared.includes(broker) || !(average > 0)) return "–";
-    const percent = Math.round((count(broker) / average - 1) * 100);
+    const percent = broker[`${name}_skew_percent`];
+    if (percent === undefined) return "–";
     const sign = percent > 0 ? "+" : percent < 0 ? "−" : "";
     return html`<span class=${Math.abs(percent) >= SKEW_MARKED_PERCENT ? "attention" : ""}>${sign}${Math.abs(percent)}%</span>`;
   };
@@ -152,8 +150,8 @@ export function Brokers() {
           cell: (row) => html`<${BrokerState} broker=${row} faults=${faultsOf(row.id)} />`,
         },
         { label: "Rack", sort: "rack", value: (row) => row.rack ?? "", cell: (row) => unbroken(row.rack ?? "–") },
-        ...countAndSkew("Leader", leading),
-        ...countAndSkew("Replica", up),
+        ...countAndSkew("Leader"),
+        ...countAndSkew("Replica"),
         {
           label: "Out of sync",
           sort: "out_of_sync",

@@ -44,7 +44,9 @@ export function Controllers() {
     <${Answer} read=${quorum}>${(/** @type {any} */ it) => html`
       <p class="sentence">${
         it.leader === null
-          ? unled
+          ? at === null
+            ? unled
+            : "Active controller: unknown. This node's history does not name it."
           : html`<${State} is="good">Active controller: ${it.leader}<//> in <span title=${ABOUT_EPOCH}>epoch ${it.term}</span>.`
       }
         ${it.voters.length === 1 && " A single controller tolerates no failure: add two controllers."}</p>

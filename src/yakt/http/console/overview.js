@@ -51,6 +51,11 @@ function Observer({ report: { confirmed_at, gap, migration_obstacles: obstacles,
 function Figures({ cluster: it, voters, problems }) {
   const votersDown = problems.find((problem) => problem.name === "offline_controllers")?.count ?? 0;
   const down = it.brokers - it.live_brokers;
+  // Each past state was written by an active controller, even if the history no longer names it.
+  const unled =
+    useAddress().at === null
+      ? html`<${State} is="bad">${it.observer ? "not reached" : "none is active"}<//>`
+      : "the active one is unknown";
   const cards = [
     [
       "Brokers",
@@ -65,7 +70,7 @@ function Figures({ cluster: it, voters, problems }) {
       "Controllers",
       voters,
       it.controller === null
-        ? html`<${State} is="bad">${it.observer ? "not reached" : "none is active"}<//>`
+        ? unled
         : votersDown > 0
           ? html`<${State} is="attention">${number(votersDown)} down<//>`
           : `node ${it.controller} is active`,

@@ -89,7 +89,7 @@ export function Pages({ page, what, none, list = "", csv, note, children }) {
   const empty = next === null ? "This page has no rows." : "Nothing matches in this part. The next page searches on.";
   // The buttons come before the text, whose length changes with the page.
   return html`
-    <p class="pages" ref=${top}>${buttons()}<span>${text}</span>${csv !== undefined && html`<${Csv} route=${csv} />`}</p>
+    <p class="pages" ref=${top}>${buttons()}<span>${text}</span>${csv !== undefined && html`<${Csv} key=${csv} route=${csv} />`}</p>
     ${page.count === 0 ? html`<p class="none">${empty}</p>` : children}
     ${(isPaged || note) && html`<p class="pages">${buttons()}${isPaged && html`<span>${text}</span>`}${note}</p>`}`;
 }

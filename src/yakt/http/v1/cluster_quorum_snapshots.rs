@@ -82,6 +82,12 @@ struct ReplicaJson {
     version: Option<String>,
 }
 
+/// The leader that wrote the last record of a past state; `None`: its epoch has ended, and began before this node's history.
+fn past_leader(past: &PastState, state: &PublishedState) -> Option<i32> {
+    let leader = state.quorum.leader.filter(|_| state.quorum.epoch == past.image.last_epoch());
+    past.leader.or(leader.map(|leader| leader.0))
+}
+
 /// `GET /v1/quorum`.
 pub(crate) async fn get_quorum(
     State(context): State<Arc<HttpContext>>,
@@ -89,7 +95,7 @@ pub(crate) async fn get_quorum(
 ) -> JsonReply<QuorumJson> {
     let state = context.user_visible_state();
     if let Some(past) = requested_state.past_state() {
-        return JsonReply::at_image_end(&past.image, past_quorum_json(past, quorum_role(&state)));
+        return JsonReply::at_image_end(&past.image, past_quorum_json(past, &state));
     }
     let quorum = &state.quorum;
     let mut end = state.image.end_offset();
@@ -157,16 +163,16 @@ struct ReplicaPosition {
 }
 
 /// A past quorum, as the log describes it. The log does not have the positions of the replicas.
-fn past_quorum_json(past: &PastState, role: &'static str) -> QuorumJson {
+fn past_quorum_json(past: &PastState, state: &PublishedState) -> QuorumJson {
     let image = &past.image;
     let voters = image.features().voters().iter().map(|voter| {
         let endpoint = voter.endpoints.first().map(EndpointJson::from);
         replica_json(voter.id.0, voter.directory_id, endpoint, None, image.end_offset())
     });
     QuorumJson {
-        leader: past.leader,
+        leader: past_leader(past, state),
         term: image.last_epoch(),
-        role,
+        role: quorum_role(state),
         high_watermark: image.end_offset(),
         is_complete: false,
         voters: voters.collect(),
@@ -209,7 +215,7 @@ pub(crate) struct ClusterJson {
     metadata_version: Option<String>,
     /// The node that answers.
     node_id: i32,
-    /// Node id of the active controller.
+    /// Node id of the active controller; null: none is known. With at, this node's history does not name it.
     controller: Option<i32>,
     /// Registered brokers.
     brokers: usize,
@@ -245,7 +251,7 @@ pub(crate) async fn get_cluster(
     let state = context.user_visible_state();
     let image = requested_state.past_state().map_or(&state.image, |past| &past.image);
     let controller = match requested_state.past_state() {
-        Some(past) => past.leader,
+        Some(past) => past_leader(past, &state),
         None => state.quorum.leader.map(|leader| leader.0),
     };
     let counts = image.counts();

@@ -28,6 +28,7 @@ use yakt_core::base::ids::BrokerId;
 use yakt_core::image::{BrokerRegistration, Image, PartitionCursor};
 use yakt_core::records::AccessControlEntryRecord;
 use yakt_core::rules::access::acls::{ALL_USERS, AclFilter, ReadableAcl, names};
+use yakt_core::rules::maintenance::demotions::Demotions;
 use yakt_core::settings::Settings;
 
 /// Maximum number of elements in a response.
@@ -157,6 +158,10 @@ fn list_brokers(
         budget,
     )?;
     let out_of_sync = count_out_of_sync_replicas(image, &page, budget);
+    let (alive, demotions) = (|| image.brokers().filter(|it| !it.fenced), Demotions::of(image));
+    let leading = alive().filter(|broker| !demotions.is_demoted(broker.id));
+    let leader_skews = skews(leading.map(|broker| (broker.id, image.leader_count(broker.id))));
+    let replica_skews = skews(alive().map(|broker| (broker.id, image.replica_count(broker.id))));
     let brokers = page.into_iter();
     let brokers = brokers.map(|broker| {
         let incarnation = image.incarnation(broker.incarnation_id);
@@ -165,6 +170,8 @@ fn list_brokers(
             broker,
             out_of_sync.get(&broker.id).copied().unwrap_or(0),
         );
+        json.leader_skew_percent = leader_skews.get(&broker.id).copied();
+        json.replica_skew_percent = replica_skews.get(&broker.id).copied();
         json.disks = sizes.map(|sizes| Box::new(BrokerDisksJson::new(image, broker, sizes)));
         json
     });
@@ -173,6 +180,14 @@ fn list_brokers(
         image,
         BrokersJson { brokers: brokers.collect(), next: next_page_start, sizes },
     ))
+}
+
+/// By how many percent each count exceeds the average of all; none if that is 0.
+fn skews(counts: impl Iterator<Item = (BrokerId, usize)>) -> FxHashMap<BrokerId, i64> {
+    let counts = Vec::from_iter(counts);
+    let average = counts.iter().map(|(_, count)| *count as f64).sum::<f64>() / counts.len() as f64;
+    let percent = |count: usize| ((count as f64 / average - 1.0) * 100.0).round() as i64;
+    counts.into_iter().filter(|_| average > 0.0).map(|(id, count)| (id, percent(count))).collect()
 }
 
 /// The number of replicas that are not in sync, by broker. If there is any, it reads the partitions of these brokers, or
@@ -381,4 +396,19 @@ pub(crate) async fn list_users(
         ))
     };
     queue.respond_with_budget(list).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skew_is_the_difference_from_the_average_in_percent() {
+        let skews_of = |counts: [usize; 3]| {
+            let skews = skews((1..).map(BrokerId).zip(counts));
+            [1, 2, 3].map(|id| skews.get(&BrokerId(id)).copied())
+        };
+        assert_eq!(skews_of([0, 4, 5]), [Some(-100), Some(33), Some(67)]);
+        assert_eq!(skews_of([0; 3]), [None; 3]);
+    }
 }

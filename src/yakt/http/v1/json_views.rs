@@ -131,6 +131,13 @@ pub(crate) struct BrokerJson {
     /// Whether it leads only where no other replica is in sync; only in `/v1/brokers`.
     #[serde(skip_serializing_if = "Option::is_none")]
     demoted: Option<bool>,
+    /// By how many percent it leads more partitions than the average of the brokers that are alive and not demoted. Only in
+    /// `/v1/brokers`, for such a broker, and if they lead any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) leader_skew_percent: Option<i64>,
+    /// The same for its replicas, among all brokers that are alive.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) replica_skew_percent: Option<i64>,
     /// Its entry of `/v1/disks`; only in `/v1/brokers?sizes=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) disks: Option<Box<BrokerDisksJson>>,
@@ -192,6 +199,8 @@ impl BrokerJson {
             out_of_sync_count: None,
             changed_at: None,
             demoted: None,
+            leader_skew_percent: None,
+            replica_skew_percent: None,
             disks: None,
         }
     }
