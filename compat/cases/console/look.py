@@ -121,6 +121,9 @@ def a_wrong_address_is_no_empty_page(look: Look) -> None:
     look.sees("Topic 100% does not exist")
     look.go("changes/x")
     look.sees("no change at this offset")
+    (creation,) = look.cluster.get("/v1/audit?topic=orders&action=topic.create&limit=1")["entries"]
+    look.go(f"changes/{creation['offset'] + creation['records'] - 1}")
+    look.sees("created orders")
     look.go("nowhere")
     look.sees("no such page")
     look.ignore("status of 40")

@@ -158,7 +158,10 @@ impl HttpAuthenticator {
         let text = match (failure, self.token_validator.is_empty()) {
             (LoginFailure::Credentials, true) => "The user or the password is wrong.",
             (LoginFailure::Credentials, false) => "The user, the password or the token is wrong.",
-            (_, true) => "Log in with Basic authentication: a user name and a password.",
+            (_, true) => {
+                "The token or the login is wrong. This listener takes the operator's token, or a user name and a \
+                 password with Basic authentication."
+            }
             (_, false) => {
                 "Log in with Basic authentication (a user name and a password) or with a Bearer \
                  token."

@@ -105,7 +105,8 @@ export function OneChange({ offset }) {
   const read = useAudit(isNumber ? new URLSearchParams({ ...part, ...range, limit: "1", routine: "true" }) : null);
   const missing = html`<${None} advice=${html`<a href=${link("changes")}>All changes</a>`}>There is no change at this offset.<//>`;
   const details = (/** @type {any} */ { entries }) => {
-    const entry = entries.find((/** @type {any} */ it) => it.offset === first);
+    // A request can have several records.
+    const entry = entries.find((/** @type {any} */ it) => it.offset <= first && first < it.offset + it.records);
     return entry === undefined ? missing : html`<${ChangeDetails} entry=${entry} part=${part} />`;
   };
   return html`

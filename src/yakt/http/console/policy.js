@@ -54,7 +54,7 @@ export function Policy() {
       <h2>Rules</h2>
       ${
         it.rules.length === 0
-          ? html`<${None}>There are no rules for topics.<//>`
+          ? html`<div class="none">There are no rules for topics.</div>`
           : html`<${Table} label="Rules" columns=${RULE_COLUMNS} rows=${it.rules} keyOf=${(/** @type {any} */ rule) => rule.name} />`
       }
       <${Command} about="How to change the rules" command=${"yakt policy --export > rules.properties\nyakt policy --file rules.properties --yes"} />
