@@ -1,8 +1,9 @@
 //! Joins the modules of the web console into one script. The browser could load them itself, but over HTTP/1 it opens six
 //! connections and spends milliseconds on each request, so 30 files would take longer than all the rest of the first screen.
 //!
-//! Each module becomes a function that returns its exports; no other text changes. Imports and exports must begin a
-//! line, or be the list of a minified library. Imports must not form a cycle.
+//! Each module becomes a function that returns its exports, and loses the JSDoc comments that have lines of their
+//! own, which are a sixth of the download. Imports and exports must begin a line, or be the list of a minified library.
+//! Imports must not form a cycle.
 
 use std::fmt::Write;
 
@@ -25,7 +26,8 @@ pub(super) fn bundle_modules(main: &str, modules: &[(&str, &str)]) -> Result<Str
         bundled_text: "const modules = {};\n".to_owned(),
     };
     script.add_module(main, 0)?;
-    Ok(script.bundled_text)
+    let comment_regex = Regex::new(r"(?m)^ */\*\*[^*]*\*+([^/*][^*]*\*+)*/\n")?;
+    Ok(comment_regex.replace_all(&script.bundled_text, "").into_owned())
 }
 
 struct ConsoleScript<'a> {
@@ -100,6 +102,15 @@ mod tests {
     use expect_test::expect;
 
     use super::*;
+
+    #[test]
+    fn only_comments_on_lines_of_their_own_are_left_out() {
+        let kept = "  /** @type {A} */ (a).b = 1;\nf(/** @type {B} */ c);\n";
+        let module = format!("/**\n * One * two.\n */\n{kept}  /** Three. **/\n");
+        let script = bundle_modules("main.js", &[("main.js", &module)]).unwrap();
+        assert!(script.contains(kept), "{script}");
+        assert!(!script.contains("One") && !script.contains("Three"), "{script}");
+    }
 
     #[test]
     fn module_is_emitted_after_its_imports() {

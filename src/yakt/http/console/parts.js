@@ -44,7 +44,7 @@ export function Answer({ read, children }) {
  */
 export function None({ advice, children }) {
   const isHidden = hidden.now.parts.length > 0;
-  return html`<div class="none ${isHidden ? "hidden-part" : ""}">${isHidden ? "This part has nothing that is visible to you." : children}${advice && html` ${advice}`}</div>`;
+  return html`<div class="none ${isHidden ? "hidden-part" : ""}">${isHidden ? "Nothing in this part is visible to you." : children}${advice && html` ${advice}`}</div>`;
 }
 
 /**
