@@ -85,7 +85,7 @@ struct ReplicaJson {
 /// The leader that wrote the last record of a past state; `None`: its epoch has ended, and began before this node's history.
 fn past_leader(past: &PastState, state: &PublishedState) -> Option<i32> {
     let leader = state.quorum.leader.filter(|_| state.quorum.epoch == past.image.last_epoch());
-    past.leader.or(leader.map(|leader| leader.0))
+    past.leader.or_else(|| leader.map(|leader| leader.0))
 }
 
 /// `GET /v1/quorum`.
