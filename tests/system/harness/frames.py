@@ -7,7 +7,6 @@
         registers a broker and leaves it fenced
     python3 -m harness.frames register-controller --controller HOST:PORT --id N
         registers a controller that is not there, as one that went for good has left it
-    python3 -m harness.frames cluster-id --controller HOST:PORT
     python3 -m harness.frames story --controller HOST:PORT --id N
         registration, heartbeats, producer ids and farewell, with all the answers
 """
@@ -308,7 +307,7 @@ def stay(args):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("what", choices=["broker", "register", "register-controller", "cluster-id", "story"])
+    parser.add_argument("what", choices=["broker", "register", "register-controller", "story"])
     parser.add_argument("--controller", required=True)
     parser.add_argument("--id", type=int, default=1)
     parser.add_argument("--advertise", default="127.0.0.1:1")
@@ -320,10 +319,8 @@ def main():
         sys.exit(Broker(args.controller, args.id, args.advertise).register())
     elif args.what == "register-controller":
         sys.exit(register_controller(Connection(args.controller), args.id))
-    elif args.what == "story":
-        story(args)
     else:
-        print(cluster_id(Connection(args.controller)))
+        story(args)
 
 
 if __name__ == "__main__":
