@@ -31,7 +31,7 @@ checks.positive_data_acceptance.expected-statuses = ["2xx", "400", "404", "409"]
 
 # Some of their parameters exclude or need each other.
 [[operations]]
-include-path = ["/v1/deltas", "/v1/acls", "/v1/partitions", "/v1/topics"]
+include-path = ["/v1/deltas", "/v1/acls", "/v1/brokers", "/v1/partitions", "/v1/topics"]
 checks.positive_data_acceptance.expected-statuses = ["2xx", "400"]
 
 # They only warn of an unknown value.
