@@ -77,6 +77,9 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::*;
+use kafka_protocol::messages::{
+    AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest,
+};
 use kafka_protocol::protocol::{Encodable, Message, Request, StrBytes};
 
 use self::internal_topics::InternalTopic;
@@ -161,6 +164,10 @@ pub trait WriteRequest: Request<Response: Send + 'static> + Send + 'static {
     fn heartbeat(&self) -> Option<(BrokerId, BrokerEpoch)> {
         None
     }
+    /// The request itself, if it is one of these.
+    fn broker_request(&self) -> Option<BrokerRequest<'_>> {
+        None
+    }
 }
 
 /// Counts for [`ReadRequest::max_items_in_response`], and stops far beyond the size of a small response.
@@ -242,10 +249,21 @@ pub trait AnyWriteRequest: Send {
     fn needs_observer_positions(&self) -> bool {
         false
     }
-    /// The struct of a Kafka request, or a request of YAKt.
-    fn as_any(&self) -> &dyn Any {
-        &()
+    /// See [`WriteRequest::broker_request`].
+    fn broker_request(&self) -> Option<BrokerRequest<'_>> {
+        None
     }
+    /// Whether it only reads, and its response is valid only once a majority has confirmed the leader. It has no default,
+    /// so that each wrapper of a request must say it.
+    fn needs_confirmation(&self) -> bool;
+}
+
+/// The requests that show the active controller the process and the directories of a broker.
+#[derive(Clone, Copy, Debug)]
+pub enum BrokerRequest<'a> {
+    Registration(&'a BrokerRegistrationRequest),
+    Heartbeat(&'a BrokerHeartbeatRequest),
+    Assignment(&'a AssignReplicasToDirsRequest),
 }
 
 /// A response of any type. The connection's task encodes it, not the controller.
@@ -334,8 +352,11 @@ impl<R: WriteRequest> AnyWriteRequest for TypedRequest<R> {
     fn heartbeat(&self) -> Option<(BrokerId, BrokerEpoch)> {
         self.0.heartbeat()
     }
-    fn as_any(&self) -> &dyn Any {
-        &self.0
+    fn broker_request(&self) -> Option<BrokerRequest<'_>> {
+        self.0.broker_request()
+    }
+    fn needs_confirmation(&self) -> bool {
+        false
     }
 }
 

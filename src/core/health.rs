@@ -127,7 +127,7 @@ impl HealthAssessment {
     pub fn problem_count(&self, name: &str) -> Option<usize> {
         let count = self.problems.iter().find(|problem| problem.name == name).map(|it| it.count);
         let is_unknown = name == ProblemKind::UnderMinIsrPartitions.name()
-            && self.typed_notes.iter().any(|note| note.kind == NoteKind::UnknownMinIsr);
+            && self.notes.iter().any(|note| note.kind == NoteKind::UnknownMinIsr);
         count.or_else(|| (!is_unknown).then_some(0))
     }
 

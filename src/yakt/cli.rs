@@ -20,6 +20,7 @@ mod maintenance;
 mod history_filters;
 mod history_source;
 mod list_entries;
+mod location;
 mod log_start;
 mod moves;
 mod observe;

@@ -71,7 +71,7 @@ use yakt_core::settings::Settings;
 use yakt_core::settings::listeners::HttpListener;
 
 pub use connections::{BODY_BYTES_MAX, HEADERS_MAX};
-pub use context::{HttpContext, SnapshotMaker};
+pub use context::{NodeContext, SnapshotMaker};
 pub(crate) use health::is_ready;
 pub(crate) use health::unready_reason;
 pub(crate) use history::change_filter::ChangeFilter;
@@ -447,11 +447,11 @@ fn all_routes() -> Vec<Route> {
 const MONITORING: [&str; 3] = ["/metrics", "/healthz", "/readyz"];
 
 /// The router for all routes. `token_validator` checks signed tokens.
-pub fn router(context: HttpContext, token_validator: TokenValidator) -> Router {
+pub fn router(context: NodeContext, token_validator: TokenValidator) -> Router {
     api_router(context, HttpAuthenticator::new(token_validator, OperatorToken::generate()))
 }
 
-fn api_router(context: HttpContext, authenticator: HttpAuthenticator) -> Router {
+fn api_router(context: NodeContext, authenticator: HttpAuthenticator) -> Router {
     let pages = Router::new()
         .route("/", get(console::get_console_page))
         .route("/console/{*name}", get(console::get_console_asset));
@@ -459,16 +459,16 @@ fn api_router(context: HttpContext, authenticator: HttpAuthenticator) -> Router 
 }
 
 /// The router for metrics and health alone.
-fn monitoring_router(context: HttpContext, authenticator: HttpAuthenticator) -> Router {
+fn monitoring_router(context: NodeContext, authenticator: HttpAuthenticator) -> Router {
     let mut routes = all_routes();
     routes.retain(|route| route.paths.iter().any(|path| MONITORING.contains(path)));
     build_router(Router::new(), routes, context, authenticator)
 }
 
 fn build_router(
-    mut router: Router<Arc<HttpContext>>,
+    mut router: Router<Arc<NodeContext>>,
     routes: Vec<Route>,
-    context: HttpContext,
+    context: NodeContext,
     authenticator: HttpAuthenticator,
 ) -> Router {
     // axum clones the state at each layer of each request.
@@ -524,7 +524,7 @@ fn build_router(
 
 /// What all requests of a router share.
 struct RouterShared {
-    context: Arc<HttpContext>,
+    context: Arc<NodeContext>,
     extensions: Extensions,
     /// By path, for each method.
     read_rules: BTreeMap<&'static str, Vec<(&'static str, ReadRule)>>,
@@ -547,7 +547,7 @@ impl RouterShared {
 
 /// The caches and queues of the handlers. They have no layers of their own, because axum clones all
 /// inner layers at each layer of each request.
-fn shared_extensions(context: &HttpContext) -> Extensions {
+fn shared_extensions(context: &NodeContext) -> Extensions {
     let mut extensions = Extensions::new();
     let connector = context.broker_connector.clone();
     extensions.insert(crate::client::broker_files::BrokerFileCache::with_connector(connector));
@@ -656,10 +656,10 @@ pub async fn bind(settings: &Settings) -> anyhow::Result<Vec<BoundPort>> {
     Ok(ports)
 }
 
-/// Serves the ports of [`bind`] until [`HttpServer::stop`]. `guard` is for the `https://` listeners.
+/// Serves the ports of [`bind`] until [`HttpServer::stop`]. `security` is for the `https://` listeners.
 pub async fn start(
     ports: Vec<BoundPort>,
-    context: HttpContext,
+    context: NodeContext,
     security: ListenerSecurity,
 ) -> anyhow::Result<HttpServer> {
     let (shutdown_sender, shutdown) = watch::channel(false);

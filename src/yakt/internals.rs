@@ -105,7 +105,7 @@ pub mod format {
 
 pub mod http {
     pub use crate::http::{
-        BODY_BYTES_MAX, HEADERS_MAX, HttpContext, HttpServer, SnapshotMaker, bind, router, start,
+        BODY_BYTES_MAX, HEADERS_MAX, HttpServer, NodeContext, SnapshotMaker, bind, router, start,
     };
 }
 

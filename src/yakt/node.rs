@@ -18,6 +18,7 @@ mod host_addresses;
 mod quorum_at_address;
 mod replica_log_client;
 mod replica_log_queries;
+mod reporting_tasks;
 pub(crate) mod certificate_reload;
 pub(crate) mod disk_space;
 pub(crate) mod ineffective_settings;
@@ -64,6 +65,7 @@ use crate::system::entropy::random_source;
 use crate::wire::{self, BoundListener, KafkaListeners, WireContext};
 use confirmed_reads::ConfirmingMailbox;
 use quorum_adapters::{PeerApi, QuorumApi};
+use reporting_tasks::spawn_reporting;
 pub(crate) use systemd::ServiceManager;
 use yakt_core::base::ids::{Epoch, Voter};
 use yakt_core::base::metrics::Metrics;
@@ -108,10 +110,13 @@ pub(crate) async fn run(
     let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
     let quit = state_log::listen_for_sigquit()?;
     let node = RunningNode::start(settings, opened_directory).await?;
-    let quit_task = state_log::log_state_at_signals(quit, node.state_receiver.clone());
-    node.quorum.fault().spawn_vital("the SIGQUIT task", quit_task);
+    let (quit, context) = (Arc::new(tokio::sync::Mutex::new(quit)), &node.node_context);
+    spawn_check(context, "the answer to SIGQUIT", move |context| {
+        let quit = Arc::clone(&quit);
+        async move { state_log::log_state_at_signals(&mut *quit.lock().await, context.published).await }
+    });
     let announcement = async {
-        first_leadership::wait_if_only_voter(&node.http_context, || node.voters()).await;
+        first_leadership::wait_if_only_voter(&node.node_context, || node.voters()).await;
         on_started(&StartedNode {
             settings: &node.settings,
             kafka: node.kafka_listeners.addresses(),
@@ -120,9 +125,10 @@ pub(crate) async fn run(
         });
         std::future::pending().await
     };
-    let notify_task = Arc::clone(&manager)
-        .run_notifications(node.state_receiver.clone(), node.http_context.clone());
-    node.quorum.fault().spawn_vital("the sd_notify task", notify_task);
+    let notifier = Arc::clone(&manager);
+    spawn_check(context, "the report to systemd", move |context| {
+        Arc::clone(&notifier).run_notifications(context.published.clone(), context)
+    });
     let reload_task = async {
         let (Some(mut hangup), Some(reload)) = (hangup, reload) else {
             return std::future::pending().await;
@@ -174,7 +180,7 @@ pub(crate) struct RunningNode {
     state_receiver: watch::Receiver<Arc<PublishedState>>,
     kafka_listeners: KafkaListeners,
     http_server: HttpServer,
-    http_context: http::HttpContext,
+    node_context: http::NodeContext,
     /// Makes the certificates reload without a delay.
     certificate_reload_signal: Arc<Notify>,
     /// Locks the data directory.
@@ -241,15 +247,17 @@ impl RunningNode {
         )?;
         let mut http_server = http::start(http_ports, context.clone(), https).await?;
         http_server.publish_token(&settings.metadata_log_dir);
-        let start_line = start_line::log_when_started(quorum.note_listening(), context.clone());
-        quorum.fault().spawn_vital("the wait for the start", start_line);
+        let condition = quorum.note_listening();
+        spawn_check(&context, "the wait for the start", move |context| {
+            start_line::log_when_started(condition.clone(), context)
+        });
         Ok(Self {
             settings,
             quorum,
             state_receiver,
             kafka_listeners,
             http_server,
-            http_context: context,
+            node_context: context,
             certificate_reload_signal: reload_certificates,
             opened_directory,
         })
@@ -267,7 +275,7 @@ impl RunningNode {
     }
 
     pub(crate) async fn is_ready(&self) -> bool {
-        http::is_ready(&self.http_context).await
+        http::is_ready(&self.node_context).await
     }
 
     /// Waits for a fault after which the store must not be written, and returns its message.
@@ -291,8 +299,8 @@ impl RunningNode {
     }
 
     #[cfg(test)]
-    pub(crate) fn http_context(&self) -> http::HttpContext {
-        self.http_context.clone()
+    pub(crate) fn node_context(&self) -> http::NodeContext {
+        self.node_context.clone()
     }
 
     pub(crate) async fn stop(mut self) -> anyhow::Result<()> {
@@ -331,7 +339,7 @@ fn start_controller(
     observations: &Arc<NodeObservations>,
     file_cache: BrokerFileCache,
     broker_connector: Option<BrokerConnector>,
-) -> http::HttpContext {
+) -> http::NodeContext {
     let fetch_server = FetchServer::new(
         state_receiver.clone(),
         Arc::clone(&clock),
@@ -402,9 +410,9 @@ fn start_controller(
         remote_leader: Arc::new(quorum.clone()),
         settings: Arc::clone(settings),
     };
-    quorum.fault().spawn_vital("the health monitor", Arc::clone(&health).run(leader.clone()));
+    spawn_health_monitor(&health, &leader);
     quorum.fault().spawn_vital("the partition moves", moves.run(leader.local_controller()));
-    http::HttpContext {
+    http::NodeContext {
         published: state_receiver.clone(),
         feed: fetch_server,
         leader,
@@ -421,11 +429,11 @@ fn start_controller(
 /// Starts the registration of this controller, and the periodic checks.
 fn start_background_tasks(
     quorum: &Quorum,
-    context: &http::HttpContext,
+    context: &http::NodeContext,
     security: &ConnectionSecurity,
     reload_certificates: &Arc<Notify>,
 ) {
-    let http::HttpContext { published: state_receiver, leader, settings, clock, .. } = context;
+    let http::NodeContext { published: state_receiver, leader, settings, clock, .. } = context;
     let own_end_points = quorum.own_end_points();
     let registration =
         controller_registration::run_registration_loop(leader.clone(), own_end_points);
@@ -438,20 +446,26 @@ fn start_background_tasks(
     );
     quorum.fault().spawn_vital("the redirect to new controllers", redirect_task);
     if !settings.identity.earlier_controllers.is_empty() {
-        let old_controller_check = watch_old_controllers::watch_old_controllers(
-            Arc::clone(settings),
-            security.clone(),
-            state_receiver.clone(),
-            Arc::clone(context.health.observations()),
-        );
-        quorum.fault().spawn_vital("the check for old controllers", old_controller_check);
+        let security = security.clone();
+        spawn_check(context, "the check for old controllers", move |context| {
+            let observations = Arc::clone(context.health.observations());
+            let (settings, published) = (context.settings, context.published);
+            watch_old_controllers::watch_old_controllers(
+                settings,
+                security.clone(),
+                published,
+                observations,
+            )
+        });
     }
-    let file_and_login_check = broker_checks::check_brokers(context.clone(), security.clone());
-    quorum.fault().spawn_vital("the check of the brokers", file_and_login_check);
-    let config_check = unapplied_configs::find_unapplied_configs(context.clone());
-    quorum.fault().spawn_vital("the check of the brokers' configurations", config_check);
-    let host_lookups = failed_login_hosts::name_hosts_of_failed_logins(context.clone());
-    quorum.fault().spawn_vital("the look-up of hosts with failed logins", host_lookups);
+    let quorum_security = security.clone();
+    spawn_check(context, "the check of the brokers", move |context| {
+        broker_checks::check_brokers(context, quorum_security.clone())
+    });
+    let config_check = unapplied_configs::find_unapplied_configs;
+    spawn_check(context, "the check of the brokers' configurations", config_check);
+    let host_lookups = failed_login_hosts::name_hosts_of_failed_logins;
+    spawn_check(context, "the look-up of hosts with failed logins", host_lookups);
     let certificate_check = certificate_reload::watch_certificates(
         security.clone(),
         Arc::clone(reload_certificates),
@@ -461,27 +475,44 @@ fn start_background_tasks(
         Arc::clone(context.health.observations()),
     );
     quorum.fault().spawn_vital("the certificate check", certificate_check);
-    let settings_check = ineffective_settings::watch_settings(
-        state_receiver.clone(),
-        Arc::clone(settings),
-        context.broker_connector.clone(),
-        Arc::clone(context.health.observations()),
-    );
-    quorum.fault().spawn_vital("the check of the settings", settings_check);
+    spawn_check(context, "the check of the settings", |context| {
+        let observations = Arc::clone(context.health.observations());
+        let http::NodeContext { published, settings, broker_connector, .. } = context;
+        ineffective_settings::watch_settings(published, settings, broker_connector, observations)
+    });
     let broker_check = unreached_leader::resign_if_unreached(quorum.clone(), context.clone());
     quorum.fault().spawn_vital("the check that brokers reach the leader", broker_check);
-    let address_check = voter_addresses::check_voter_addresses(quorum.clone(), context.clone());
-    quorum.fault().spawn_vital("the check of the voters' addresses", address_check);
-    let disk_check = disk_space::watch_disk_space(
-        settings.metadata_log_dir.clone(),
-        Arc::clone(context.health.observations()),
-    );
-    quorum.fault().spawn_vital("the disk space check", disk_check);
+    let quorum = quorum.clone();
+    spawn_check(context, "the check of the voters' addresses", move |context| {
+        voter_addresses::check_voter_addresses(quorum.clone(), context)
+    });
+    spawn_check(context, "the disk space check", |context| {
+        let directory = context.settings.metadata_log_dir.clone();
+        disk_space::watch_disk_space(directory, Arc::clone(context.health.observations()))
+    });
+}
+
+/// Spawns a task that only reports, and gives it the context at each start.
+fn spawn_check<F: Future<Output = ()> + Send + 'static>(
+    context: &http::NodeContext,
+    name: &'static str,
+    start: impl Fn(http::NodeContext) -> F + Send + Sync + 'static,
+) {
+    let task_context = context.clone();
+    let findings = &context.health.observations().findings;
+    spawn_reporting(findings, name, move || start(task_context.clone()));
+}
+
+fn spawn_health_monitor(health: &Arc<HealthMonitor>, leader: &LeaderRouter) {
+    let (monitor, leader) = (Arc::clone(health), leader.clone());
+    spawn_reporting(&health.observations().findings, "the health monitor", move || {
+        Arc::clone(&monitor).run(leader.clone())
+    });
 }
 
 /// The context of the Kafka listeners, which share the controller with the HTTP listeners.
-fn wire_context(quorum: &Quorum, context: &http::HttpContext) -> WireContext {
-    let http::HttpContext {
+fn wire_context(quorum: &Quorum, context: &http::NodeContext) -> WireContext {
+    let http::NodeContext {
         published: state_receiver, feed, leader, settings, clock, metrics, ..
     } = context.clone();
     let peers = Arc::new(PeerApi { quorum: quorum.clone(), leader_router: leader.clone() });

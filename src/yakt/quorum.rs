@@ -156,7 +156,7 @@ struct RunningState {
 }
 
 /// Sends a frame with this private key and version to the node at this address, and returns the body of the response.
-/// For processes that are not a member of the quorum.
+/// For tests that act as a controller.
 pub async fn send_versioned_request(
     security: &ConnectionSecurity,
     server: &(String, u16),
@@ -205,17 +205,17 @@ impl Quorum {
 
     /// The clock that the quorum was started with, corrected by those of the other voters. The whole node uses it.
     pub(crate) fn clock(&self) -> Arc<QuorumClock> {
-        Arc::clone(self.0.latencies.identities.clock())
+        Arc::clone(self.0.latencies.context.clock())
     }
 
     /// Notes that the listeners accept connections. Returns what else this node needs before it logs that it has started.
     pub(crate) fn note_listening(&self) -> watch::Receiver<StartCondition> {
-        self.0.latencies.identities.note(MemberEvent::Listening);
+        self.0.latencies.context.note(MemberEvent::Listening);
         self.0.start_condition.clone()
     }
 
     pub(crate) fn observation(&self) -> Arc<Mutex<QuorumObservation>> {
-        Arc::clone(self.0.latencies.identities.observation())
+        Arc::clone(self.0.latencies.context.observation())
     }
 
     /// The sync times and round trips of this node.
@@ -253,8 +253,8 @@ impl Quorum {
 
     /// Succeeds if this member answers at its address in the membership.
     pub(crate) async fn check_address(&self, id: BrokerId) -> Result<()> {
-        let identities = &self.0.latencies.identities;
-        peers::connect::check_address(identities, openraft_types::raft_node_id(id)).await
+        let context = &self.0.latencies.context;
+        peers::connect::check_address(context, openraft_types::raft_node_id(id)).await
     }
 
     /// Publishes the leader of the controllers that the cluster was migrated to.

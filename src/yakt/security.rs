@@ -35,7 +35,7 @@ use crate::security::tls::{StoreEvent, Tls, TlsUse};
 use crate::system::environment::TcpStream;
 use crate::system::sockets::ConnectionStream;
 pub use bearer_tokens::TokenValidator;
-pub(crate) use dial::{HandshakeRejection, HandshakeTimeout, RefusedCertificate};
+pub(crate) use dial::{HandshakeRejection, HandshakeTimeout, RefusedCertificate, Unreachable};
 pub(crate) use login_token::LoginTokenSource;
 use name_resolver::NameResolver;
 pub(crate) use peer_public_keys::ClientKey;

@@ -79,7 +79,7 @@ fn missing_operation(directory: &Path, address: &str, user: &str, command: &str)
     else {
         // Other errors concern the empty cluster.
         assert!(
-            !error.contains("no leader found") && !error.contains("Usage:"),
+            !error.contains("no controller is active") && !error.contains("Usage:"),
             "{command}: {error}"
         );
         return None;

@@ -43,6 +43,7 @@ mod outage;
 mod own_login_at_brokers;
 mod policy;
 mod quorum;
+mod reaching_a_cluster;
 mod recover;
 mod released;
 mod remedies;

@@ -22,7 +22,7 @@ fn assert_quorum_is_refused(old_program: &Path) {
 
     let upgraded = start(Path::new(YAKT), 2);
     for id in [1, 2] {
-        upgraded.wait_for_log(&format!("refused controller {id}: it runs a release before 0.4.0"));
+        upgraded.wait_for_log(&format!("refused controller {id}: it runs a release before 0.7.0"));
     }
     [&first, &second].into_iter().for_each(Node::wait_until_ready);
     let response = first.http_request(
@@ -53,6 +53,6 @@ fn quorum_of_0_2_0_is_refused() {
 
 #[test]
 #[ignore = "it needs an earlier release"]
-fn quorum_of_0_3_0_is_refused() {
-    assert_quorum_is_refused(&released_binary("YAKT_0_3_0", "bfbf50dd"));
+fn quorum_of_0_6_0_is_refused() {
+    assert_quorum_is_refused(&released_binary("YAKT_0_6_0", "67894654"));
 }

@@ -6,9 +6,9 @@ use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, TopicName};
 use serde_json::{Value, json};
 use testkit::node::{CLUSTER, Node, three_voter_configs};
-use yakt::internals::controller::forwarded_request_codec::{CHANGE_KEY, encode_change, take_done};
+use yakt::internals::controller::forwarded_request_codec::{CHANGE_KEY, encode_change};
 use yakt::internals::security::ConnectionSecurity;
-use yakt_core::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest, YaktResponse};
+use yakt_core::api::yakt_only::{PolicyAction, PolicyRequest};
 use yakt_core::rules::Caller;
 use yakt_core::settings::Settings;
 
@@ -253,7 +253,8 @@ fn policy_change_needs_alter_and_alter_configs() {
         };
         let request =
             PolicyRequest { action: PolicyAction::Clear, is_dry_run: false, listing: None };
-        let body = encode_change(CLUSTER, &caller, &YaktRequest::Policy(request)).unwrap();
+        let body =
+            encode_change(CLUSTER, &caller, &serde_json::json!({"Policy": request})).unwrap();
         let (host, port) = node.kafka_address().rsplit_once(':').unwrap();
         let (security, server) = (
             ConnectionSecurity::load(&Settings::default()).unwrap(),
@@ -265,7 +266,7 @@ fn policy_change_needs_alter_and_alter_configs() {
                 &security, &server, CHANGE_KEY, 0, &body,
             ))
             .unwrap();
-        YaktResponse::of(take_done(response).unwrap().1).is_ok()
+        serde_json::from_slice::<Value>(&response).unwrap()["done"]["Policy"].is_object()
     };
     for (principal, operation) in [
         ("User:a", alter),

@@ -14,7 +14,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::assign_replicas_to_dirs_response as response;
 use kafka_protocol::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
-use crate::api::WriteRequest;
+use crate::api::{BrokerRequest, WriteRequest};
 use crate::base::features::gate;
 use crate::base::ids::{BrokerId, PartitionIndex, TopicId, Uuid};
 use crate::base::refusal::{self, Refusal};
@@ -66,6 +66,10 @@ impl WriteRequest for AssignReplicasToDirsRequest {
 
     fn refuse(&self, refusal: &Refusal) -> AssignReplicasToDirsResponse {
         AssignReplicasToDirsResponse::default().with_error_code(refusal.code())
+    }
+
+    fn broker_request(&self) -> Option<BrokerRequest<'_>> {
+        Some(BrokerRequest::Assignment(self))
     }
 
     fn broker(&self) -> Option<BrokerId> {

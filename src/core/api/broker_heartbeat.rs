@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
-use crate::api::WriteRequest;
+use crate::api::{BrokerRequest, WriteRequest};
 use crate::base::features::gate;
 use crate::base::ids::{BrokerEpoch, BrokerId, Uuid};
 use crate::base::refusal::{self, Refusal};
@@ -90,6 +90,10 @@ impl WriteRequest for BrokerHeartbeatRequest {
 
     fn refuse(&self, refusal: &Refusal) -> BrokerHeartbeatResponse {
         BrokerHeartbeatResponse::default().with_error_code(refusal.code())
+    }
+
+    fn broker_request(&self) -> Option<BrokerRequest<'_>> {
+        Some(BrokerRequest::Heartbeat(self))
     }
 
     fn broker(&self) -> Option<BrokerId> {

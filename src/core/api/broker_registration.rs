@@ -12,7 +12,7 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::broker_registration_request::{Feature, Listener};
 use kafka_protocol::messages::{BrokerRegistrationRequest, BrokerRegistrationResponse};
 
-use crate::api::WriteRequest;
+use crate::api::{BrokerRequest, WriteRequest};
 use crate::base::features::{self, gate};
 use crate::base::ids::{BrokerId, ENDPOINTS_MAX, base64, directory, security_protocol};
 use crate::base::refusal::{self, Refusal};
@@ -94,6 +94,10 @@ impl WriteRequest for BrokerRegistrationRequest {
 
     fn refuse(&self, refusal: &Refusal) -> BrokerRegistrationResponse {
         BrokerRegistrationResponse::default().with_error_code(refusal.code()).with_broker_epoch(-1)
+    }
+
+    fn broker_request(&self) -> Option<BrokerRequest<'_>> {
+        Some(BrokerRequest::Registration(self))
     }
 
     fn broker(&self) -> Option<BrokerId> {

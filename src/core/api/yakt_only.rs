@@ -39,10 +39,8 @@ use crate::api::{AnyResponse, AnyWriteRequest, ApiResult, WriteRequest};
 use crate::base::ids::{self, BrokerId, PARTITION_INDEX_MAX, PartitionIndex, TopicId, Uuid};
 use crate::base::refusal::{self, Refusal};
 use crate::image::{BrokerRegistration, Incarnation};
-use crate::moves::report::MovesReport;
 use crate::records::BrokerEndpoint;
 use crate::rules::brokers::find_stray_replicas::ReplicasOnDisk;
-use crate::rules::policy::report::PolicyReport;
 use crate::rules::{Decision, DecisionContext};
 
 pub use add_remove_replicas::ChangeReplicas;
@@ -102,10 +100,6 @@ pub enum YaktRequest {
     /// Restores a user's SCRAM credential.
     #[serde(rename = "SetUser")]
     RestoreScramCredential(RestoreScramCredential),
-    /// Shows or changes decommissions and rebalances.
-    Moves(MovesRequest),
-    /// Shows or changes the rules for topics, and the protected topics.
-    Policy(PolicyRequest),
 }
 
 /// The result of a [`YaktRequest`].
@@ -170,15 +164,6 @@ pub enum YaktResponse {
     },
     /// The result of a dry run.
     Planned(DryRunResult),
-    /// The state of decommissions and rebalances.
-    Moves {
-        /// The state after the request.
-        report: Box<MovesReport>,
-        /// The obstacle because of which the request is not carried out.
-        refusal: Option<String>,
-    },
-    /// The topic policy after the request.
-    Policy(Box<PolicyReport>),
     /// The request was refused.
     Refused {
         /// Kafka's error code.
@@ -195,16 +180,11 @@ enum Senders {
     HttpRoutes,
     /// Commands whose user has the permissions of a controller.
     PrivilegedCommands,
-    /// Any client; its ACLs decide.
-    Clients { is_command: bool },
+    /// Commands of any user; its ACLs decide.
+    Commands,
 }
 
 impl YaktRequest {
-    /// Whether it only asks the leader for its state.
-    pub fn is_read(&self) -> bool {
-        matches!(self, Self::Nothing | Self::Ready | Self::DryRun(_))
-    }
-
     fn allowed_senders(&self) -> Senders {
         match self {
             Self::RegisterBroker(_)
@@ -218,25 +198,18 @@ impl YaktRequest {
             | Self::Ready
             | Self::DryRun(_) => Senders::HttpRoutes,
             Self::RestoreTopic(_) | Self::RestoreScramCredential(_) => Senders::PrivilegedCommands,
-            Self::AdmitDivergedBroker(_) | Self::MigrateToKafka(_) => {
-                Senders::Clients { is_command: true }
-            }
-            Self::Moves(request) => Senders::Clients { is_command: request.is_command },
-            Self::Policy(request) => Senders::Clients { is_command: request.listing.is_some() },
+            Self::AdmitDivergedBroker(_) | Self::MigrateToKafka(_) => Senders::Commands,
         }
     }
 
     /// Whether only commands like `yakt restore` send it, never the HTTP API.
     pub fn is_command(&self) -> bool {
-        matches!(
-            self.allowed_senders(),
-            Senders::PrivilegedCommands | Senders::Clients { is_command: true }
-        )
+        !matches!(self.allowed_senders(), Senders::HttpRoutes)
     }
 
     /// Whether a client without the permissions of a controller may send it.
     pub fn is_open_to_clients(&self) -> bool {
-        matches!(self.allowed_senders(), Senders::Clients { .. })
+        matches!(self.allowed_senders(), Senders::Commands)
     }
 
     /// Decides; see [`AnyWriteRequest::decide`].
@@ -278,17 +251,11 @@ impl YaktRequest {
             Self::RestoreTopic(request) => request.decide(ctx),
             Self::DryRun(request) => request.decide(ctx),
             Self::RestoreScramCredential(request) => request.decide(ctx),
-            Self::Moves(request) => request.decide(ctx),
-            Self::Policy(request) => request.decide(ctx),
         }
     }
 }
 
 impl AnyWriteRequest for YaktRequest {
-    fn as_any(&self) -> &dyn Any {
-        self
-    }
-
     /// Authorizes the request here, against the state on which it is decided, whichever node received it.
     fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<Box<dyn AnyResponse>>, Refusal> {
         self.check(&ctx.view)?;
@@ -299,6 +266,9 @@ impl AnyWriteRequest for YaktRequest {
     }
     fn needs_observer_positions(&self) -> bool {
         matches!(self, Self::MigrateToKafka(_))
+    }
+    fn needs_confirmation(&self) -> bool {
+        matches!(self, Self::Nothing | Self::Ready | Self::DryRun(_))
     }
 }
 

@@ -247,7 +247,7 @@ fn incomplete_topics_are_a_note_whose_names_need_describe() {
     expect!["Kafka's tools fail on 2 topics without partitions, or with a gap in the partition ids. Add the missing ids from 0 on with POST /create_partition. After that, kafka-topics.sh can also delete a topic. This concerns c, empty."].assert_eq(&notes_of_healthy(&result));
     cluster.settings.authorizer_is_set = true;
     result.hide_from(&cluster.decision_context(0).view);
-    assert!(result.notes().len() == 1 && !format!("{result:?}").contains("empty"), "{result:?}");
+    assert!(result.notes.len() == 1 && !format!("{result:?}").contains("empty"), "{result:?}");
 
     cluster.write_records([PartitionRecord { partition_id: 1, ..first_partition }]);
     cluster

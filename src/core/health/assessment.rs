@@ -17,7 +17,7 @@ use super::remedy_actions::RemedyAction;
 use super::{
     HealthProblem, NodeReport, node_reports, operation_problems, refusals, voter_defaults,
 };
-use crate::base::ids::{ApiKey, Millis};
+use crate::base::ids::{ApiKey, BrokerId, Millis};
 use crate::rules::ReadContext;
 use crate::rules::access::authorize::{AclOperation, AclResource, RequestAuthorizer};
 
@@ -45,7 +45,7 @@ pub struct JudgedClaim {
     pub state: ClaimState,
 }
 
-/// The health of a cluster, as nodes send it. Release 0.4.0 sends neither claims nor remedies.
+/// The health of a cluster, as nodes send it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct HealthAssessment {
     /// The node that has judged it.
@@ -66,14 +66,9 @@ pub struct HealthAssessment {
     /// What the evidence shows, in about one line, by the name of the problem. The hint has more.
     #[serde(default)]
     pub causes: BTreeMap<String, String>,
-    /// Releases up to 0.5.0 send only the next two fields. [`Self::notes`] reads both forms.
-    #[serde(default)]
-    pub(super) typed_notes: Vec<HealthNote>,
-    #[serde(default, rename = "notes")]
-    pub(super) note_texts: Vec<String>,
-    /// The number of the first texts that have values of settings.
-    #[serde(default)]
-    pub(super) setting_note_count: Option<usize>,
+    /// What may be a mistake. `/v1/health` has only their texts, as `notes`.
+    #[serde(default, rename = "typed_notes")]
+    pub notes: Vec<HealthNote>,
     /// Evidence is missing that is due in a moment, so the sender should ask again. The leader does not wait for it, because a
     /// follower's forwarded requests would wait, too.
     #[serde(default)]
@@ -118,10 +113,8 @@ pub fn assess(evidence: &HealthEvidence<'_>) -> HealthAssessment {
             && (!is_active || controllers.is_evidence_due());
 
     let causes = diagnoses.iter().filter_map(Diagnosis::name_and_cause).collect();
-    let mut assessment =
-        HealthAssessment { claims, causes, is_provisional, ..summarize(evidence, diagnoses) };
-    assessment.set_notes(collect_notes(evidence, &controllers, &brokers));
-    assessment
+    let notes = collect_notes(evidence, &controllers, &brokers);
+    HealthAssessment { claims, causes, notes, is_provisional, ..summarize(evidence, diagnoses) }
 }
 
 fn collect_notes(
@@ -203,36 +196,21 @@ impl HealthAssessment {
         Self { node_id: -1, problems: vec![problem.finish().0], ..Self::default() }
     }
 
-    pub fn notes(&self) -> Vec<HealthNote> {
-        if !self.typed_notes.is_empty() {
-            return self.typed_notes.clone();
-        }
-        let note = |(index, text): (usize, &String)| {
-            let kind = if self.setting_note_count.is_some_and(|count| index >= count) {
-                NoteKind::OfOtherRelease
-            } else if text.starts_with(voter_defaults::DIFFERENT_DEFAULTS) {
-                NoteKind::DifferentDefaults
-            } else {
-                NoteKind::OverriddenSetting
-            };
-            kind.with_text(text)
-        };
-        self.note_texts.iter().enumerate().map(note).collect()
-    }
-
-    /// Sets both forms. The notes with values of settings must come first.
-    pub fn set_notes(&mut self, notes: Vec<HealthNote>) {
-        let setting_notes = notes.iter().filter(|note| note.kind.has_values_of_settings());
-        self.setting_note_count = Some(setting_notes.count());
-        self.note_texts = notes.iter().map(|note| note.text.clone()).collect();
-        self.typed_notes = notes;
+    /// The health of a node whose evaluation has panicked. It has only that problem, and confirms no claim.
+    pub fn after_failure(node_id: BrokerId) -> Self {
+        let problem = ProblemKind::FailedTasks.of_nodes(vec![node_id]).expect("it has a node");
+        let cause = "The evaluation of the health has panicked, so other problems are unknown.";
+        let advice = RemedyAction::ReadControllerLogs.with_detail(vec![node_id], "");
+        let (problem, remedies) = problem.state([cause.to_owned()]).advise_all([advice]).finish();
+        let causes = [(problem.name.to_string(), cause.to_owned())].into();
+        Self { node_id: node_id.0, problems: vec![problem], remedies, causes, ..Self::default() }
     }
 
     /// Removes what this caller could not get from Kafka: names of topics, and values of settings.
     pub fn hide_from(&mut self, caller: &ReadContext<'_>) {
         self.hide_topics(caller);
         let authorizer = RequestAuthorizer::of(caller, ApiKey::Metadata);
-        for note in &mut self.typed_notes {
+        for note in &mut self.notes {
             note.topics.retain(|name| {
                 authorizer.may_also(AclOperation::Describe, AclResource::Topic(name))
             });
@@ -256,7 +234,7 @@ impl HealthAssessment {
     fn hide_settings_from(&mut self, caller: &ReadContext<'_>) {
         let name = ProblemKind::IneffectiveSettings.name();
         let (setting_notes, mut notes): (Vec<_>, Vec<_>) =
-            self.notes().into_iter().partition(|note| note.kind.has_values_of_settings());
+            self.notes.iter().cloned().partition(|note| note.kind.has_values_of_settings());
         let problem = self.problems.iter_mut().find(|it| it.name == name);
         let authorizer = RequestAuthorizer::of(caller, ApiKey::DescribeConfigs);
         if problem.is_none() && setting_notes.is_empty()
@@ -282,7 +260,7 @@ impl HealthAssessment {
                 "A setting of a controller or a broker has no effect, or differs from those of the others. {details}"
             );
             notes.insert(0, NoteKind::OverriddenSetting.with_text(note));
-            self.set_notes(notes);
+            self.notes = notes;
         }
     }
 }

@@ -72,7 +72,7 @@ pub(crate) fn assess_elections(cluster: &TestCluster) -> (HealthAssessment, Vec<
 }
 
 pub(super) fn note_texts(assessment: &HealthAssessment) -> Vec<String> {
-    assessment.notes().iter().map(HealthNote::full_text).collect()
+    assessment.notes.iter().map(HealthNote::full_text).collect()
 }
 
 fn open_claims(assessment: &HealthAssessment) -> Vec<String> {

@@ -54,7 +54,7 @@ pub struct NodeReport {
     /// The brokers that its ACLs lock out, with the reason and the remedy. They exit before they find the leader.
     #[serde(default)]
     pub denied_brokers: Vec<(i32, String)>,
-    /// The command that ends the lockout of each. Releases up to 0.4.0 have it only in the text.
+    /// The command that ends the lockout of each.
     #[serde(default)]
     pub lockout_commands: Vec<(i32, String)>,
     /// The ids of brokers that other denied clients have used, each with a sentence that names the client.
@@ -76,7 +76,7 @@ pub struct NodeReport {
     /// The keys of its file that protect records, with their values.
     #[serde(default)]
     pub defaults: BTreeMap<String, String>,
-    /// What its last request for the sizes of brokers has shown. Releases up to 0.5.0 send none.
+    /// What its last request for the sizes of brokers has shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub measurement: Option<BrokerMeasurement>,
     /// What it has of the history. Releases up to 0.8.0 send none.
@@ -138,6 +138,7 @@ impl FindingKind {
             Self::WrongClock => WrongClocks,
             Self::DifferentState => DifferentState,
             Self::DamagedStorage => DamagedStorage,
+            Self::FailedTask => FailedTasks,
             Self::FrequentElections => FrequentElections,
             Self::OmittedAuthorizer => OmittedAuthorizer,
             Self::IneffectiveSetting => IneffectiveSettings,

@@ -23,14 +23,15 @@ pub enum NoteKind {
     FullBrokerDisk,
     IncompleteTopic,
     UnknownMinIsr,
+    /// It is of a later release, or only its text is known.
     #[serde(other)]
-    OfOtherRelease,
+    Unknown,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct HealthNote {
     pub kind: NoteKind,
-    /// It names no topic, because a follower of an earlier release shows it to every caller.
+    /// It names no topic, because every caller sees it.
     pub(super) text: String,
     /// The number of the objects that it concerns.
     pub count: usize,

@@ -171,6 +171,8 @@ problem_kinds! {
         "{n} running with a wrong clock", "";
     DamagedStorage, "damaged_storage", Warning, "controller", VotersHaveNoFault, ControllerFault,
         "{n} running on a disk that has damaged data", "";
+    FailedTasks, "failed_tasks", Warning, "controller", VotersHaveNoFault, Independent,
+        "{n} running with a check that has failed", "This is a bug of YAKt, and affects no record. Report it with the log.";
     FrequentElections, "frequent_elections", Warning, "controller", VotersHaveNoFault, Independent,
         "{n} seeing frequent elections", "";
     UnconfirmedControllers, "unconfirmed_controllers", Warning, "controller", VotersFollow, Quorum,

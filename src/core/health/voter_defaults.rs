@@ -12,7 +12,6 @@ use crate::base::ids::{BrokerId, QuorumView};
 use crate::settings::{LOG_COMPARISON_KEY, Settings};
 
 /// Each note about a difference begins with this.
-pub(super) const DIFFERENT_DEFAULTS: &str = "The voters differ in";
 
 /// The values of these keys on one node.
 pub fn protective_defaults(settings: &Settings) -> BTreeMap<String, String> {
@@ -60,7 +59,7 @@ pub(super) fn describe_differences(quorum: &QuorumView, reports: &[NodeReport]) 
             .map(|(value, ids)| fill_template("{controller} {has|have} ", ids) + value);
         let groups = groups.collect::<Vec<_>>().join("; ");
         format!(
-            "{DIFFERENT_DEFAULTS} {key}: {groups}. The leader applies its own file, so give all of them the same value."
+            "The voters differ in {key}: {groups}. The leader applies its own file, so give all of them the same value."
         )
     };
     voters_by_entry.into_iter().filter(|(_, values)| values.len() > 1).map(note).collect()

@@ -9,7 +9,7 @@ use super::report::{MoveState, MovesReport};
 use super::scheduler::MoveScheduler;
 use super::tests::{FOLLOWERS, MB, Operation};
 use super::{ConfigsWithoutMoves, removal_records};
-use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest, YaktResponse};
+use crate::api::yakt_only::{MovesAction, MovesRequest};
 use crate::base::ids::{BrokerId, ConfigResource, Uuid};
 use crate::records::{PartitionRecord, RemoveTopicRecord, TopicRecord};
 use crate::rules::configs::MIN_INSYNC_REPLICAS;
@@ -56,11 +56,11 @@ impl Operation {
 
     fn refusal_message(&self, action: MovesAction) -> String {
         let request = MovesRequest::new(action);
-        match YaktRequest::Moves(request)
+        match request
             .decide(&self.cluster.decision_context(0))
             .map(|decision| (decision.records.len(), decision.response))
         {
-            Ok((0, YaktResponse::Refused { text, .. })) => text,
+            Ok((0, Err(refusal))) => refusal.text.into_owned(),
             Ok(other_response) => panic!("{other_response:?}"),
             Err(refusal) => refusal.text.into_owned(),
         }

@@ -17,7 +17,7 @@ use super::sizes::ReplicaSizes;
 use super::stalled_copies::STALL_TIMEOUT_MS;
 use super::{ConfigsWithoutMoves, MoveContext, removal_records};
 use crate::api::WriteRequest;
-use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest};
+use crate::api::yakt_only::{MovesAction, MovesRequest};
 use crate::base::ids::{BrokerId, ConfigResource};
 use crate::records::{ConfigRecord, RemoveTopicRecord, UnregisterBrokerRecord};
 use crate::rules::brokers::broker_changes;
@@ -117,13 +117,13 @@ impl Operation {
     }
 
     pub(super) fn send_request(&mut self, action: MovesAction, throttle: Option<u64>) {
-        let request = YaktRequest::Moves(MovesRequest {
+        let request = MovesRequest {
             throttle,
             allows_unknown_disks: self.allows_unknown_disks && action.begins_operation(),
             ..MovesRequest::new(action)
-        });
+        };
         let decision = request.decide(&self.cluster.decision_context(0)).unwrap();
-        self.cluster.apply_decision(decision);
+        self.cluster.apply_decision(decision).unwrap();
     }
 
     pub(super) fn next_round(&mut self) -> (MoveRound, MovesReport) {

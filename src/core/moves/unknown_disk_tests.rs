@@ -3,7 +3,7 @@
 use super::report::MoveState;
 use super::scheduler::MoveScheduler;
 use super::tests::{MB, Operation};
-use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest};
+use crate::api::yakt_only::{MovesAction, MovesRequest};
 use crate::rules::stored_state::StoredState;
 use crate::rules::stored_state::move_intent::DISK_CHECKS;
 use crate::rules::test_cluster::TestCluster;
@@ -66,8 +66,8 @@ fn each_operation_is_blocked_until_the_option_or_the_sizes_arrive() {
         } else {
             let request =
                 MovesRequest { allows_unknown_disks: true, ..MovesRequest::new(MovesAction::Show) };
-            let decision = YaktRequest::Moves(request).decide(&op.cluster.decision_context(0));
-            op.cluster.apply_decision(decision.unwrap());
+            let decision = request.decide(&op.cluster.decision_context(0));
+            op.cluster.apply_decision(decision.unwrap()).unwrap();
         }
         assert!(!op.run_until_done().has_unknown_disks);
         assert_eq!(copy_count(&op), 12, "{action:?}");

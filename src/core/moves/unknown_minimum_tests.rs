@@ -2,7 +2,7 @@
 
 use super::report::MoveState;
 use super::tests::Operation;
-use crate::api::yakt_only::{MovesAction, MovesRequest, YaktRequest};
+use crate::api::yakt_only::{MovesAction, MovesRequest};
 use crate::base::features::gate::KAFKA_3_9;
 use crate::observations::broker_files::ReportedFile;
 use crate::rules::configs::MIN_INSYNC_REPLICAS;
@@ -65,7 +65,7 @@ fn factor_is_not_lowered_below_the_minimum_in_the_files() {
     let op = operation_with_unknown_files(&[1, 2, 3]);
     report_files(&op, "min.insync.replicas=2");
     let request = MovesRequest::new(action());
-    let decision = YaktRequest::Moves(request).decide(&op.cluster.decision_context(0)).unwrap();
+    let decision = request.decide(&op.cluster.decision_context(0)).unwrap();
     let response = format!("{:?}", decision.response);
     assert!(response.contains("Topic a has min.insync.replicas=2"), "{response}");
 }

@@ -3,7 +3,7 @@
 /// The text can quote a client, so the command is never taken from it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Explanation {
-    /// It includes the command, because the log and leaders up to 0.4.0 show only this.
+    /// It includes the command, because the log shows only this.
     pub text: String,
     pub command: Option<String>,
 }

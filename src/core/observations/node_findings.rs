@@ -37,6 +37,8 @@ pub enum FindingKind {
     DifferentState,
     /// A snapshot or a log entry on the disk is damaged.
     DamagedStorage,
+    /// A task that only reports has panicked.
+    FailedTask,
     /// The leader changes often.
     FrequentElections,
     /// The metadata has ACLs, and the configuration lacks `authorizer.class.name`.

@@ -11,7 +11,7 @@ use super::java_regex::JavaRegex;
 use super::{Settings, listeners, properties, supported_keys};
 use crate::base::files::read_bounded;
 use crate::base::ids::SECURITY_PROTOCOLS;
-use crate::base::text::normalization::{self, DecodedText, InvalidText, check_not_replaced};
+use crate::base::text::normalization::{self, InvalidText, check_not_replaced};
 use kubernetes::{KubernetesProvider, ObjectReader, ObjectReference};
 
 const PLAINTEXT: &str = SECURITY_PROTOCOLS[0];
@@ -258,16 +258,17 @@ impl ConfigProvider {
             }
             Self::File(allowed_paths) => {
                 let file = Path::new(path);
-                let content = allowed_paths.read_file(file)?;
-                let lines = properties::lines(&content.text)
-                    .map_err(|error| format!("{path}: {error:#}"))?;
+                let bytes = allowed_paths.read_file(file)?;
+                let content = normalization::decode_lossily(&bytes);
+                let lines =
+                    properties::lines(&content).map_err(|error| format!("{path}: {error:#}"))?;
                 let entries = lines.into_iter().enumerate();
                 let mut entries = entries.filter_map(|(index, line)| Some((index, line.entry?)));
                 let (index, (_, text)) = entries
                     .rfind(|(_, (name, _))| name == key)
                     .ok_or_else(|| format!("{path} has no key {key}"))?;
-                content.check_part(&text).map_err(|error| text_error(file, error))?;
-                let is_after_mark = content.has_byte_order_mark && index == 0;
+                check_not_replaced(&text).map_err(|error| text_error(file, error))?;
+                let is_after_mark = normalization::has_byte_order_mark(&bytes) && index == 0;
                 Ok(ProvidedValue { text, marked_file: is_after_mark.then(|| file.to_owned()) })
             }
             Self::Directory(allowed_paths) => {
@@ -278,9 +279,10 @@ impl ConfigProvider {
                     return Err("its last part must be the name of a file".to_owned());
                 }
                 let file = Path::new(path).join(key);
-                let content = allowed_paths.read_file(&file)?;
-                let has_mark = content.has_byte_order_mark;
-                let text = content.into_valid().map_err(|error| text_error(&file, error))?;
+                let bytes = allowed_paths.read_file(&file)?;
+                let has_mark = normalization::has_byte_order_mark(&bytes);
+                let text =
+                    normalization::decode(&bytes).map_err(|error| text_error(&file, error))?;
                 Ok(ProvidedValue { text, marked_file: has_mark.then_some(file) })
             }
         }
@@ -288,16 +290,15 @@ impl ConfigProvider {
 }
 
 impl AllowedPaths {
-    fn read_file(&self, path: &Path) -> Result<DecodedText, String> {
+    fn read_file(&self, path: &Path) -> Result<Vec<u8>, String> {
         let normalized_path = normalize_path(path);
         if self.0.as_ref().is_some_and(|allowed_paths| {
             !allowed_paths.iter().any(|prefix| normalized_path.starts_with(prefix))
         }) {
             return Err(format!("allowed.paths excludes {}", path.display()));
         }
-        let bytes = read_bounded(path, FILE_BYTES_MAX)
-            .map_err(|error| format!("{} cannot be read: {error}", path.display()))?;
-        normalization::decode(&bytes).map_err(|error| text_error(path, error))
+        read_bounded(path, FILE_BYTES_MAX)
+            .map_err(|error| format!("{} cannot be read: {error}", path.display()))
     }
 }
 
@@ -344,7 +345,6 @@ mod tests {
         fs::write(directory.path().join("secrets/tls.key"), "one\ntwo\n").unwrap();
         for (name, bytes) in [
             ("latin-1", &b"# f\xfcr\npw=gr\xfcn\nascii=green"[..]),
-            ("replacement", "pw=\u{fffd}".as_bytes()),
             ("marked", "\u{feff}pw=grün\r\nsecond=2".as_bytes()),
             ("utf-16", b"\xff\xfep\0w\0=\0\xfc\0"),
         ] {
@@ -386,7 +386,6 @@ mod tests {
             ("${env::PASSWORD}", "${env:PASSWORD}!"),
             ("${secrets:kafka/tls:a.*}${env:PASSWORD}", "${env:PASSWORD}${env:PASSWORD}!"),
             ("${file:DIR/latin-1:ascii}", "green"),
-            ("${file:DIR/replacement:pw}", "\u{fffd}"),
             // Not variables of a provider, so they stay text.
             ("${x:y} ${HOME} ${", "${x:y} ${HOME} ${"),
         ] {

@@ -9,7 +9,7 @@ use super::per_listener_keys::PerListenerKeys;
 use super::sasl::{self, JAAS, Mechanism};
 use super::system_properties::SystemProperties;
 use crate::base::files::read_small_file;
-use crate::base::text::normalization::{self, DecodedText, list};
+use crate::base::text::normalization::{check_not_replaced, decode_lossily, list};
 
 const PATH_PROPERTY: &str = "java.security.auth.login.config";
 
@@ -27,7 +27,7 @@ pub fn resolve(properties: &mut Properties, environment: &Properties) -> Result<
     let file_error =
         |reason: String| format!("KAFKA_OPTS has -D{PATH_PROPERTY}={location}: {reason}");
     let content = read_file(location, &system_properties).map_err(file_error)?;
-    let sections = jaas::sections(&content.text).map_err(file_error)?;
+    let sections = jaas::sections(&content).map_err(file_error)?;
     for MissingLogin { config_key: key, sections: names, mechanism } in needed_logins {
         let Some((section, entries)) = names.iter().find_map(|name| sections.get_key_value(name))
         else {
@@ -36,7 +36,7 @@ pub fn resolve(properties: &mut Properties, environment: &Properties) -> Result<
         let Some(entry) = entry_for(mechanism, entries) else { continue };
         // Java expands all entries. Those for other programs can name properties that only a JVM has.
         let entry = entry.map_values(|option, value| {
-            let check_result = content.check_part(option).and_then(|()| content.check_part(value));
+            let check_result = check_not_replaced(option).and_then(|()| check_not_replaced(value));
             check_result.map_err(|error| error.to_string())?;
             system_properties.expand(value)
         });
@@ -56,12 +56,12 @@ fn entry_for(mechanism: Mechanism, section: &[JaasEntry]) -> Option<JaasEntry> {
     }
 }
 
-fn read_file(location: &str, system_properties: &SystemProperties) -> Result<DecodedText, String> {
+fn read_file(location: &str, system_properties: &SystemProperties) -> Result<String, String> {
     // A second `=` means "only this file".
     let location = system_properties.expand(location.trim_start_matches('='))?;
     let bytes = read_small_file(location.strip_prefix("file:").unwrap_or(&location));
     let bytes = bytes.map_err(|error| format!("the file cannot be read: {error}"))?;
-    normalization::decode(&bytes).map_err(|error| error.to_string())
+    Ok(decode_lossily(&bytes))
 }
 
 /// A login that no key has.
@@ -257,7 +257,7 @@ mod tests {
         for (bytes, expected) in [
             (latin_1(&text), "section KafkaClient: option password: it is not in UTF-8"),
             (latin_1(&CLIENT_SECTION.replace("OPTIONS", "user_ü=a")), "it is not in UTF-8"),
-            (text.encode_utf16().flat_map(u16::to_le_bytes).collect(), "save it as ASCII or UTF-8"),
+            (text.encode_utf16().flat_map(u16::to_le_bytes).collect(), "a { must follow its name"),
         ] {
             let error = client_password(bytes).expect_err(expected);
             assert!(error.ends_with(expected), "{error}");

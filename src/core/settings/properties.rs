@@ -69,6 +69,11 @@ pub fn lines(text: &str) -> anyhow::Result<Vec<PropertiesLine<'_>>> {
         }
         let (text, remainder) = remaining_text.split_at(length);
         remaining_text = remainder;
+        // Java takes any bytes for entries. Those of a binary file, or of UTF-16 without its mark, would all be unknown keys.
+        anyhow::ensure!(
+            !joined_line.contains('\0'),
+            "line {entry_line}: it is no plain text; save it as ASCII or UTF-8"
+        );
         let entry = (!joined_line.is_empty()).then(|| parse_entry(&joined_line)).transpose();
         lines.push(PropertiesLine {
             text,

@@ -13,7 +13,3 @@ mod stop_effects;
 pub(crate) use deleted_topics::DeletedTopics;
 pub(crate) use remaining_replicas::RecordsToSave;
 pub(crate) use restore::{RestorePlan, RestoreSelection};
-
-/// A restore needs the records of the log, which only the leader sends.
-const SHORT_HISTORY_HINT: &str = "A restore reads the history of the active controller. If that one has got a new disk \
-    since, restart it, so that a controller with a longer history leads";

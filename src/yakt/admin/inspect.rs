@@ -13,7 +13,7 @@ pub(crate) use config_without_secrets::format_without_secrets;
 pub(crate) use doctor::{Finding, Severity, examine};
 pub(crate) use export::Export;
 pub(crate) use export::export;
-pub(crate) use metadata_source::MetadataSource;
+pub(crate) use metadata_source::{MetadataSource, directory_settings};
 pub(crate) use probe_voters::{ProbedVoter, probe_voters};
 pub(crate) use status::status;
 pub(crate) use status::status_over_http;

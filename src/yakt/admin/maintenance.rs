@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use crate::admin::send_to_leader::send_operation;
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::controller::maintenance_command::CanStop;
 use yakt_core::api::yakt_only::{
     MaintenanceAction, MaintenanceRequest, MovesRequest, PolicyRequest,

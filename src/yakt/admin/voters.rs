@@ -1,13 +1,17 @@
 //! Adds and removes voters, and unregisters controllers, with the requests of `kafka-metadata-quorum`.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest};
 use kafka_protocol::protocol::StrBytes;
 
-use super::send_to_leader::with_leader_first;
-use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
-use crate::client::quorum_description::{HostAndPort, QuorumDescription, find_leader};
+use crate::client::bootstrap_controllers::BootstrapControllers;
+use crate::client::kafka_client::HostAndPort;
+use crate::client::kafka_client::KafkaClient;
+use crate::client::leader_search::LeaderAnswer;
+use crate::client::quorum_description::{QuorumDescription, describe_quorum};
 use crate::controller::mailbox::read_only_controller::write_refusal;
 use crate::format::meta_properties::MetaProperties;
 use crate::quorum;
@@ -41,11 +45,6 @@ pub(crate) struct ActiveQuorum {
     leader_address: HostAndPort,
 }
 
-/// A controller has answered, but no leader has.
-#[derive(Debug, thiserror::Error)]
-#[error("no active controller has described the quorum")]
-pub(crate) struct NoActiveController;
-
 impl ActiveQuorum {
     /// These controllers and all voters, on the listener at which the leader has answered. The given ones may leave the quorum.
     pub(crate) fn all_controllers(&self, given: &BootstrapControllers) -> BootstrapControllers {
@@ -53,19 +52,25 @@ impl ActiveQuorum {
         let listener = endpoints().find(|it| it.port == self.leader_address.1).map(|it| &it.name);
         let voters = endpoints().filter(|it| Some(&it.name) == listener);
         let voters = voters.map(|it| (it.host.clone(), it.port));
-        let mut servers = given.servers.clone();
-        servers.extend(voters.filter(|it| !given.servers.contains(it)));
-        BootstrapControllers { servers, security: given.security.clone(), file: given.file.clone() }
+        let mut controllers = given.clone();
+        controllers.servers.extend(voters.filter(|it| !given.servers.contains(it)));
+        controllers
     }
 
     pub(crate) async fn find(controllers: &BootstrapControllers) -> Result<Self> {
-        let (controllers, cluster_id) =
-            with_leader_first(controllers).await?.ok_or_else(write_refusal)?;
-        let (leader_address, description) =
-            find_leader(&controllers.security, &controllers.servers)
-                .await
-                .context(NoActiveController)?;
-        Ok(Self { cluster_id, description, leader_address })
+        let ask = async |client: &mut KafkaClient| {
+            if client.is_apache_controller().await? {
+                return Ok(LeaderAnswer::Final(None));
+            }
+            let (cluster_id, leader) = client.describe_cluster().await?;
+            Ok(match describe_quorum(client).await? {
+                Some(description) => LeaderAnswer::Final(Some((cluster_id, description))),
+                None => LeaderAnswer::NotLeader(leader),
+            })
+        };
+        let (leader, quorum) = controllers.find_leader(Duration::ZERO, ask).await?;
+        let (cluster_id, description) = quorum.ok_or_else(write_refusal)?;
+        Ok(Self { cluster_id, description, leader_address: leader.server })
     }
 
     pub(crate) fn voter(&self, id: BrokerId) -> Option<&Voter> {

@@ -12,7 +12,7 @@ use super::cluster_args::ClusterArgs;
 use super::{block_on, print_line};
 use crate::admin::backup::backup_directory::{Backup, BackupDirectory};
 use crate::admin::backup::fetch_cluster_state::ClusterState;
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::system::clock::SystemClock;
 use yakt_core::base::ids::Millis;
 use yakt_core::base::text::input_grammar::parse_duration_ms;
@@ -79,8 +79,7 @@ async fn take_backup(
     args: &BackupArgs,
     known_state: Option<ClusterState>,
 ) -> anyhow::Result<ClusterState> {
-    let read_result =
-        ClusterState::read(&controllers.security, &controllers.servers, known_state.clone()).await;
+    let read_result = ClusterState::read(controllers, known_state.clone()).await;
     let state = read_result.context("cannot read the cluster metadata")?;
     let mut backup_dir = BackupDirectory::open(&args.output)?;
     for note in &backup_dir.notes {

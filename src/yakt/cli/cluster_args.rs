@@ -2,18 +2,17 @@
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
-use std::sync::{LazyLock, Mutex};
+use std::sync::LazyLock;
 use std::thread;
 
-use anyhow::{bail, ensure};
+use anyhow::ensure;
 use clap::Args;
 
-use super::list_entries::{LIST_HINT, is_like_entry};
-use super::{block_on, load_settings};
+use super::block_on;
+use super::location::Location;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::client::cluster_address::ClusterAddress;
 use crate::client::http_client::HttpClient;
-use crate::client::kafka_client::BootstrapControllers;
-use yakt_core::base::locks::lock;
 use yakt_core::base::text::escaping::quote_shell_argument;
 use yakt_core::base::text::input_grammar::parse_addresses;
 use yakt_core::settings::Settings;
@@ -70,13 +69,13 @@ fn argument_text(option: &str, value: Option<impl Display>) -> String {
 }
 
 fn check_addresses(text: &str) -> Result<String, String> {
-    if ClusterAddress::is_path(text) {
+    if !matches!(Location::parse(text), Location::Addresses(_)) {
         return Err("it must be HOST:PORT, or several separated by commas".to_owned());
     }
     parse_addresses(text).map(|_| text.to_owned())
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(super) struct ClusterArgs {
     /// Addresses of controllers or of their HTTP listeners, or the properties file of a controller or a broker; by
     /// default the node that the environment variables configure, or a node with default settings on this machine.
@@ -87,52 +86,44 @@ pub(super) struct ClusterArgs {
     config: Option<PathBuf>,
     #[command(flatten)]
     connection: ConnectionArgs,
-    /// What `http_client` has found instead of an HTTP listener, so that the addresses are probed only once.
-    #[arg(skip)]
-    identified: Mutex<Option<BootstrapControllers>>,
 }
 
 impl ClusterArgs {
+    /// What the arguments name.
+    pub(super) fn location(&self) -> Location {
+        let text = self.at.as_ref().or(self.connection.bootstrap_controller.as_ref());
+        let location = text.map(|text| Location::parse(text));
+        location
+            .or_else(|| self.config.as_deref().map(Location::of_path))
+            .unwrap_or(Location::LocalNode)
+    }
+
+    /// Whether the cluster is named by the argument, and not by an option.
+    pub(super) fn has_argument(&self) -> bool {
+        self.at.is_some()
+    }
+
+    /// The listeners that the arguments name.
+    pub(super) fn listeners(&self) -> anyhow::Result<ClusterAddress> {
+        let location = self.location();
+        block_on_new_thread(|| location.listeners(self.command_config()))
+    }
+
     /// A client for the given address, if it is that of an HTTP listener.
     pub(super) fn http_client(&self) -> anyhow::Result<Option<HttpClient>> {
-        let Some(addresses) = self.addresses() else { return Ok(None) };
-        Ok(
-            match block_on_new_thread(|| {
-                ClusterAddress::detect_protocol(addresses, self.command_config())
-            })? {
-                ClusterAddress::Http(client) => Some(client),
-                ClusterAddress::Controllers(controllers) => {
-                    *lock(&self.identified) = Some(controllers);
-                    None
-                }
-            },
-        )
+        if !self.has_addresses() {
+            return Ok(None);
+        }
+        Ok(match self.listeners()? {
+            ClusterAddress::Http(client) => Some(client),
+            ClusterAddress::Controllers(_) => None,
+        })
     }
 
     /// The controller listeners, from the given addresses or files.
     pub(super) fn bootstrap_controllers(&self) -> anyhow::Result<BootstrapControllers> {
-        if let Some(controllers) = lock(&self.identified).take() {
-            return Ok(controllers);
-        }
-        let command_config = self.command_config();
-        if let Some(addresses) = self.addresses() {
-            return block_on_new_thread(|| async {
-                ClusterAddress::detect_protocol(addresses, command_config)
-                    .await?
-                    .into_controllers(command_config)
-                    .await
-            });
-        }
-        if let Some(argument) = &self.at
-            && is_like_entry(argument)
-            && !Path::new(argument).exists()
-        {
-            bail!("cannot read {argument}: it is neither a file nor HOST:PORT. {LIST_HINT}");
-        }
-        let file = self.file();
-        let local_settings =
-            if file.is_some() { Settings::default() } else { load_settings(None, &[])? };
-        BootstrapControllers::find(None, file.as_deref(), command_config, &local_settings)
+        let listeners = self.listeners()?;
+        block_on_new_thread(|| listeners.into_controllers(self.command_config()))
     }
 
     /// The file of `--command-config`.
@@ -142,10 +133,7 @@ impl ClusterArgs {
 
     /// Takes the addresses or the file from an argument that clap has given to an optional one before it.
     pub(super) fn set_location(&mut self, location: String) -> anyhow::Result<()> {
-        ensure!(
-            self.addresses().is_none() && self.file().is_none(),
-            "unexpected argument {location}"
-        );
+        ensure!(self.location() == Location::LocalNode, "unexpected argument {location}");
         self.at = Some(location);
         Ok(())
     }
@@ -160,14 +148,19 @@ impl ClusterArgs {
 
     /// The properties file, if one is named.
     pub(super) fn file(&self) -> Option<PathBuf> {
-        let argument = self.at.as_ref().filter(|_| self.addresses().is_none());
-        self.config.clone().or_else(|| argument.map(PathBuf::from))
+        match self.location() {
+            Location::PropertiesFile(file) => Some(file),
+            _ => None,
+        }
     }
 
-    /// The addresses, if any are named.
-    pub(super) fn addresses(&self) -> Option<&str> {
-        let argument = self.at.as_deref().filter(|location| !ClusterAddress::is_path(location));
-        argument.or(self.connection.bootstrap_controller.as_deref())
+    pub(super) fn has_addresses(&self) -> bool {
+        matches!(self.location(), Location::Addresses(_))
+    }
+
+    /// The options without the cluster's argument and file, for a printed command.
+    pub(super) fn connection_text(&self) -> String {
+        self.connection.arguments_text()
     }
 }
 

@@ -1,18 +1,19 @@
 //! `yakt diff`: shows the differences between two states.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use serde_json::Value;
 
+use super::block_on_multi_thread;
 use super::cluster_args::ConnectionArgs;
 use super::history_source::{ConsistencyArgs, HistorySource, print_warning};
+use super::location::Location;
 use super::nonblocking_stderr::StderrLog;
 use super::stdout_lines::{Lines, StdoutClosed, error_text};
 use super::time_option::TimeOption;
-use super::{block_on_multi_thread, load_settings};
 use crate::admin::inspect::MetadataSource;
 use crate::client::http_client;
 use crate::client::http_client::HttpClient;
@@ -35,8 +36,11 @@ pub(super) struct DiffArgs {
     from: Option<String>,
     /// The newer state; by default that of the node that the environment variables configure, or of a node with
     /// default settings on this machine.
-    #[arg(value_name = "TO", conflicts_with_all = ["since", "bootstrap_controller"])]
+    #[arg(value_name = "TO", conflicts_with_all = ["since", "bootstrap_controller", "config"])]
     to: Option<String>,
+    /// The properties file of the cluster with the newer state; with --since, of the cluster whose history is read.
+    #[arg(short, long, value_name = "FILE", conflicts_with = "bootstrap_controller")]
+    config: Option<PathBuf>,
     /// Compare the state at a time like 10m, yesterday or '2026-11-24 08:10' (local time unless it has a zone), or at an offset,
     /// with the present one.
     #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse)]
@@ -86,19 +90,22 @@ fn compare_states(args: &DiffArgs) -> anyhow::Result<bool> {
     };
     args.since.iter().chain(&args.until).for_each(TimeOption::print_instant_of_local_time);
     let until_option = args.until.as_ref().filter(|option| !option.is_now());
-    let addresses = args.connection.bootstrap_controller.as_deref();
-    anyhow::ensure!(
-        args.since.is_none() || args.from.is_none() || addresses.is_none(),
-        "with --since, name the cluster either as FROM or with --bootstrap-controller"
+    let addresses = args.connection.bootstrap_controller.as_deref().map(Location::parse);
+    let by_option = addresses.or_else(|| args.config.as_deref().map(Location::of_path));
+    ensure!(
+        args.since.is_none() || args.from.is_none() || by_option.is_none(),
+        "with --since, name the cluster either as FROM, or with --bootstrap-controller or -c"
     );
+    let location = |argument: &Option<String>| {
+        let location = argument.as_deref().map(Location::parse).or_else(|| by_option.clone());
+        location.unwrap_or(Location::LocalNode)
+    };
+    let (from, to) = (location(&args.from), location(&args.to));
     let mut moment = None;
     let states = match &args.since {
-        None => Some((
-            load_image(args, args.from.as_deref())?,
-            load_image(args, args.to.as_deref().or(addresses))?,
-        )),
+        None => Some((load_image(args, &from)?, load_image(args, &to)?)),
         Some(since_option) => match block_on_multi_thread(HistorySource::open(
-            args.from.as_deref().or(addresses),
+            &from,
             args.connection.command_config(),
             args.consistency,
         ))?? {
@@ -114,7 +121,7 @@ fn compare_states(args: &DiffArgs) -> anyhow::Result<bool> {
             }
             HistorySource::Apache(controllers) => {
                 let source =
-                    block_on_multi_thread(MetadataSource::from_apache_controllers(&controllers))??;
+                    block_on_multi_thread(MetadataSource::from_controllers(&controllers, true))??;
                 Some(load_images_from_log(&source, since_option, until_option)?)
             }
             HistorySource::Log(source) => {
@@ -124,8 +131,7 @@ fn compare_states(args: &DiffArgs) -> anyhow::Result<bool> {
             }
         },
     };
-    let is_of_cluster = args.since.is_some()
-        && !args.from.as_deref().map(Path::new).is_some_and(MetadataSource::is_log_path);
+    let is_of_cluster = args.since.is_some() && !from.is_stored_log();
     let moment = moment
         .or_else(|| states.as_ref().map(|(from, _)| from.end_offset()))
         .filter(|_| is_of_cluster);
@@ -137,11 +143,10 @@ fn compare_states(args: &DiffArgs) -> anyhow::Result<bool> {
     lines.flush()?;
     // At the offset 0 the cluster did not exist.
     if let Some(offset) = moment.filter(|offset| *offset > 0 && can_be_undone && !args.json) {
-        let cluster: String = args
-            .from
-            .iter()
-            .map(|location| format!(" {}", quote_shell_argument(location)))
-            .collect();
+        let argument = args.from.iter().map(|text| format!(" {}", quote_shell_argument(text)));
+        let file =
+            args.config.iter().map(|it| format!(" -c {}", quote_shell_argument(it.display())));
+        let cluster: String = argument.chain(file).collect();
         print_warning(&format!(
             "to see how these changes can be undone, run: yakt restore{cluster}{} --at {offset}",
             args.connection.arguments_text()
@@ -222,23 +227,16 @@ fn load_images_from_log(
     Ok((state_at(since_option)?, until_option.map_or_else(|| Ok(last_image.clone()), state_at)?))
 }
 
-fn load_image(args: &DiffArgs, location: Option<&str>) -> anyhow::Result<Image> {
-    if let Some(time) =
-        location.filter(|text| !Path::new(text).exists() && TimeOption::parse(text).is_ok())
-    {
+fn load_image(args: &DiffArgs, location: &Location) -> anyhow::Result<Image> {
+    let name = location.to_string();
+    if !Path::new(&name).exists() && TimeOption::parse(&name).is_ok() {
         bail!(
-            "there is no file {time}. To compare with that time, use --since {}",
-            quote_shell_argument(time)
+            "there is no file {name}. To compare with that time, use --since {}",
+            quote_shell_argument(&name)
         );
     }
-    let local_settings =
-        if location.is_some() { Default::default() } else { load_settings(None, &[])? };
-    let source = block_on_multi_thread(MetadataSource::open(
-        location,
-        args.connection.command_config(),
-        &local_settings,
-    ))?;
-    let source = source.with_context(|| location.unwrap_or("this machine's node").to_owned())?;
+    let source = block_on_multi_thread(location.open(args.connection.command_config(), false))?;
+    let source = source.context(name)?;
     let image = source.image();
     source.close();
     image

@@ -6,10 +6,11 @@ use clap::Args;
 use heck::{ToLowerCamelCase, ToShoutySnakeCase};
 use serde_json::{Map, Value, json};
 
-use super::cluster_args::ConnectionArgs;
+use super::block_on_multi_thread;
+use super::cluster_args::ClusterArgs;
+use super::location::Location;
 use super::log_start::LogStartCheck;
 use super::stdout_lines::Lines;
-use super::{block_on_multi_thread, load_settings};
 use crate::admin::inspect::MetadataSource;
 use yakt_core::base::features::METADATA_VERSION_MIN;
 use yakt_core::base::ids::{ConfigKind, Offset, base64};
@@ -18,56 +19,46 @@ use yakt_core::records::Record;
 use yakt_core::records::batch::Batch;
 use yakt_core::records::control::ControlRecord;
 use yakt_core::rules::configs::config_keys::is_secret;
-use yakt_core::settings::Settings;
 
 #[derive(Debug, Args)]
+#[command(mut_arg("at", |arg| arg.value_name("FILE|DIR|HOST:PORT,...").help(LOCATION_HELP)))]
 pub(super) struct DumpArgs {
-    /// A .log or .checkpoint file of Kafka's, a controller's directory, a node's properties file, or addresses of
-    /// running controllers; by default the node that the environment variables configure, or a node with default
-    /// settings on this machine.
-    #[arg(value_name = "FILE|DIR|HOST:PORT,...", conflicts_with = "bootstrap_controller")]
-    at: Option<String>,
-    /// A node's properties file.
-    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["at", "bootstrap_controller"])]
-    config: Option<String>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
     /// Print the records of the log instead of the current state. Running controllers send those since their last snapshot.
     #[arg(long)]
     log: bool,
-    #[command(flatten)]
-    connection: ConnectionArgs,
 }
+
+const LOCATION_HELP: &str = "A .log or .checkpoint file of Kafka's, a controller's directory, a node's properties file, or \
+    addresses of running controllers; by default the node that the environment variables configure, or a node with default \
+    settings on this machine";
 
 /// Prints each record on a line of its own. It stops at damaged data, with an error that names the position.
 pub(super) fn run_dump(args: &DumpArgs) -> anyhow::Result<()> {
-    let addresses = args.connection.bootstrap_controller.as_deref();
-    let location = args.at.as_deref().or(args.config.as_deref()).or(addresses);
-    let local_settings =
-        if location.is_some() { Default::default() } else { load_settings(None, &[])? };
     let mut lines = Lines::new();
     let print = if args.log { print_log } else { print_state };
-    let result = print(location, args.connection.command_config(), &local_settings, &mut lines);
+    let result = print(&args.cluster.location(), args.cluster.command_config(), &mut lines);
     // All readable records are printed before the error.
     lines.flush()?;
     result
 }
 
 fn print_log(
-    location: Option<&str>,
+    location: &Location,
     command_config: Option<&Path>,
-    local_settings: &Settings,
     lines: &mut Lines,
 ) -> anyhow::Result<()> {
     let mut log_start = LogStartCheck::new(None);
-    let stopped_result = MetadataSource::read_stopped_log(location, local_settings, &mut |batch| {
-        log_start.note_batch(&batch);
-        print_batch(&batch, lines)
-    });
-    if let Some(snapshot_end) = stopped_result.transpose()? {
+    if let Some(settings) = location.stopped_node()? {
+        let snapshot_end = MetadataSource::read_stopped_log(&settings, &mut |batch| {
+            log_start.note_batch(&batch);
+            print_batch(&batch, lines)
+        })?;
         log_start.check_once(snapshot_end);
         return Ok(());
     }
-    let source =
-        block_on_multi_thread(MetadataSource::open_log(location, command_config, local_settings))??;
+    let source = block_on_multi_thread(location.open(command_config, true))??;
     let result = source.batches(0, &mut |logged| {
         log_start.note_batch(&logged.batch);
         print_batch(&logged.batch, lines)
@@ -78,13 +69,11 @@ fn print_log(
 }
 
 fn print_state(
-    location: Option<&str>,
+    location: &Location,
     command_config: Option<&Path>,
-    local_settings: &Settings,
     lines: &mut Lines,
 ) -> anyhow::Result<()> {
-    let source =
-        block_on_multi_thread(MetadataSource::open(location, command_config, local_settings))??;
+    let source = block_on_multi_thread(location.open(command_config, false))??;
     let result = if source.is_file() {
         source.batches(0, &mut |logged| print_batch(&logged.batch, lines))
     } else {

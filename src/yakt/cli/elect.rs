@@ -81,7 +81,7 @@ fn format_report(report: &ElectReport, lists_all: bool) -> String {
         let hint = if blocks.len() < report.partitions.len() { ": use --all" } else { "" };
         blocks.push(format!("and {} more{hint}", offline_count - blocks.len()));
     }
-    if listed.into_iter().any(|it| it.text.starts_with(CHANGED_DIRECTORY_TEXT)) {
+    if listed.into_iter().any(|it| it.needs_broker) {
         blocks.push(format!("{CHANGED_DIRECTORY_TEXT} {NAMING_TEXT}"));
     }
     let verb = if is_elected { "got" } else { "would get" };
@@ -133,10 +133,9 @@ fn format_partition(
 fn explanation(election: &PartitionElection, is_elected: bool) -> Vec<String> {
     let PartitionElection { candidates, leader, text, wait_text, .. } = election;
     let is_offline = !is_elected || leader.is_none();
-    // Leaders up to 0.6.0 do not describe the wait.
-    let shows_wait = is_offline && !wait_text.is_empty();
     // The report has that paragraph once, at its end.
-    let text = text.replace(CHANGED_DIRECTORY_TEXT, "Find out which broker has the records.");
+    let shorten = || text.replace(CHANGED_DIRECTORY_TEXT, "Find out which broker has the records.");
+    let text = if election.needs_broker { shorten() } else { text.clone() };
     let next_step = match &candidates[..] {
         // The broker of a failed directory runs.
         [only] if !only.is_running && election.wait != WaitKind::Directory.name() => Some(format!(
@@ -145,7 +144,7 @@ fn explanation(election: &PartitionElection, is_elected: bool) -> Vec<String> {
         )),
         _ => None,
     };
-    let lines = [shows_wait.then(|| wait_text.clone()), Some(format!("{text}.")), next_step];
+    let lines = [is_offline.then(|| wait_text.clone()), Some(format!("{text}.")), next_step];
     lines.into_iter().flatten().collect()
 }
 
@@ -185,6 +184,7 @@ mod tests {
             leader: None,
             is_at_risk: false,
             offsets_lost: 0,
+            needs_broker: true,
             text: format!(
                 "{CHANGED_DIRECTORY_TEXT} Then you must name that broker. Broker {} was the last leader",
                 1 + partition % 2

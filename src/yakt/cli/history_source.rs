@@ -5,11 +5,12 @@ use std::path::Path;
 use anyhow::Result;
 use clap::{ArgAction, Args};
 
-use super::{load_settings, print_to_stderr};
+use super::location::Location;
+use super::print_to_stderr;
 use crate::admin::inspect::MetadataSource;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::client::cluster_address::ClusterAddress;
 use crate::client::http_client::{HttpClient, WITHHELD_LOGIN_TEXT};
-use crate::client::kafka_client::BootstrapControllers;
 use crate::format::directory_locks::lock_owner;
 use yakt_core::base::text::escaping::escape_line;
 use yakt_core::settings::Settings;
@@ -31,9 +32,8 @@ pub(super) enum HistorySource {
 }
 
 impl HistorySource {
-    /// Opens addresses, a properties file, a directory or one of Kafka's files; `None`: this machine's node.
     pub(super) async fn open(
-        location: Option<&str>,
+        location: &Location,
         command_config: Option<&Path>,
         ConsistencyArgs { consistent }: ConsistencyArgs,
     ) -> Result<Self> {
@@ -47,83 +47,50 @@ impl HistorySource {
         Ok(Self::Http(Box::new(client.with_consistency(consistent))))
     }
 
-    async fn find(location: Option<&str>, command_config: Option<&Path>) -> Result<Self> {
-        let defaults = Settings::default();
-        if let Some(client) = location.and_then(|path| operator_client(Path::new(path))) {
+    async fn find(location: &Location, command_config: Option<&Path>) -> Result<Self> {
+        if let Location::Directory(path) = location
+            && let Some(client) = operator_client(path)
+        {
             return Ok(Self::Http(Box::new(client)));
         }
-        match location {
-            Some(location) if !ClusterAddress::is_path(location) => {
-                match ClusterAddress::detect_protocol(location, command_config).await? {
-                    ClusterAddress::Http(client) => Ok(Self::Http(Box::new(client))),
-                    ClusterAddress::Controllers(controllers) => {
-                        Self::from_controllers(controllers, command_config, &defaults).await
-                    }
-                }
-            }
-            Some(location) if MetadataSource::is_log_path(Path::new(location)) => Ok(Self::Log(
-                MetadataSource::open(Some(location), command_config, &defaults).await?,
-            )),
-            Some(location) => {
-                let file = Path::new(location);
-                MetadataSource::check_properties_file(file)?;
-                match load_settings(Some(file), &[]) {
-                    Ok(settings) => Self::from_node(&settings, command_config).await,
-                    // A broker's properties name controllers, but do not describe one.
-                    Err(_) => {
-                        let controllers = BootstrapControllers::find(
-                            None,
-                            Some(file),
-                            command_config,
-                            &defaults,
-                        )?;
-                        Self::from_controllers(
-                            controllers,
-                            command_config.or(Some(file)),
-                            &defaults,
-                        )
-                        .await
-                    }
-                }
-            }
-            None => Self::from_node(&load_settings(None, &[])?, command_config).await,
+        if let Some(source) = location.open_stored_log().await? {
+            return Ok(Self::Log(source));
         }
-    }
-
-    async fn from_node(settings: &Settings, command_config: Option<&Path>) -> Result<Self> {
-        if MetadataSource::is_stopped(settings) {
-            return Ok(Self::Log(MetadataSource::open(None, command_config, settings).await?));
-        }
-        if let Some(client) = node_http_client(settings, command_config).await {
+        let node = location.node_settings()?;
+        if let Some(settings) = &node
+            && let Some(client) = node_http_client(settings, command_config).await
+        {
             return Ok(Self::Http(Box::new(client)));
         }
-        Self::from_controllers(
-            BootstrapControllers::find(None, None, command_config, settings)?,
-            command_config,
-            settings,
-        )
-        .await
-    }
-
-    async fn from_controllers(
-        controllers: BootstrapControllers,
-        command_config: Option<&Path>,
-        settings: &Settings,
-    ) -> Result<Self> {
+        let controllers = match location.listeners(command_config).await? {
+            ClusterAddress::Http(client) => return Ok(Self::Http(Box::new(client))),
+            ClusterAddress::Controllers(controllers) => controllers,
+        };
         if controllers.are_apache().await? {
             return Ok(Self::Apache(controllers));
         }
-        let cause = match controllers.find_http_client(command_config, settings).await {
+        let cause = match find_http_client(&controllers, node.as_ref(), command_config).await {
             Ok(client) => return Ok(Self::Http(Box::new(client))),
             Err(cause) => cause,
         };
-        let source = MetadataSource::from_controllers(controllers).await?;
+        let source = MetadataSource::from_controllers(&controllers, true).await?;
         print_warning(&format!(
             "HTTP is not available ({cause:#}). The controller listener provides only the changes from the last snapshot \
              to the present, without their authors"
         ));
         Ok(Self::Log(source))
     }
+}
+
+/// The HTTP listener of one of these controllers. Without `command_config` and a `node`, the file of a broker has the login.
+pub(super) async fn find_http_client(
+    controllers: &BootstrapControllers,
+    node: Option<&Settings>,
+    command_config: Option<&Path>,
+) -> Result<HttpClient> {
+    let file_of_broker = controllers.file.as_deref().filter(|_| node.is_none());
+    let settings = node.cloned().unwrap_or_default();
+    controllers.find_http_client(command_config.or(file_of_broker), &settings).await
 }
 
 /// The HTTP listener of the node with these settings, if it admits this command. The user in `command_config` comes before

@@ -13,9 +13,9 @@ use super::startup_banner::console_url;
 use super::status::format_observer_report;
 use super::worker_threads;
 use crate::admin::inspect::observe::{
-    ObserverDirectory, QuorumFollower, UNKNOWN_CLUSTER_ID, for_apache_controllers, inherited_keys,
+    ObserverDirectory, QuorumObserver, UNKNOWN_CLUSTER_ID, for_apache_controllers, inherited_keys,
 };
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::client::read_kubernetes_secrets;
 use crate::node::observer::start_observer_http;
 use crate::node::{StartedNode, state_log};
@@ -101,16 +101,14 @@ async fn observe(
         .clone_into(&mut settings.identity.cluster_id);
     let settings = Arc::new(settings);
     let mut follower =
-        QuorumFollower::with_directory(controllers, directory).with_context(|| {
+        QuorumObserver::with_directory(controllers, directory).with_context(|| {
             format!("cannot read the history in {}", settings.metadata_log_dir.display())
         })?;
     let publisher = follower.publisher().clone();
     let (published, clock, observations) =
         (publisher.subscribe(), publisher.clock(), publisher.observations());
-    tokio::spawn(state_log::log_state_at_signals(
-        state_log::listen_for_sigquit()?,
-        published.clone(),
-    ));
+    let (mut quit, state) = (state_log::listen_for_sigquit()?, published.clone());
+    tokio::spawn(async move { state_log::log_state_at_signals(&mut quit, state).await });
     let mut http =
         start_observer_http(published, Arc::clone(&settings), clock, observations).await?;
     http.publish_token(&settings.metadata_log_dir);

@@ -17,8 +17,9 @@ use serde_json::Value;
 
 use super::cluster_args::ClusterArgs;
 use super::history_source::{node_http_client, print_warning};
+use super::location::Location;
 use super::status::status_text;
-use super::{block_on, environment_variables, load_settings, print_line};
+use super::{block_on, environment_variables, print_line};
 use crate::admin::inspect::format_without_secrets;
 use crate::client::http_client::HttpClient;
 use crate::format::meta_properties;
@@ -71,10 +72,7 @@ pub(super) fn run_report(args: &ReportArgs) -> Result<()> {
 fn collect_parts(cluster: &ClusterArgs) -> Vec<(&'static str, Result<String>)> {
     let status = status_text(cluster);
     // A broker's file, and an invalid one, can still name the controllers.
-    let settings = match cluster.addresses() {
-        None => load_settings(cluster.file().as_deref(), &[]).ok(),
-        Some(_) => None,
-    };
+    let settings = cluster.location().node_settings().ok().flatten();
     let own_settings = settings.as_ref().filter(|it| it.given.contains_key("node.id"));
     let own_id = own_settings.map(|settings| i64::from(settings.node_id.0));
     let http = find_http_client(cluster, settings.as_ref()).map(HttpSource::identify);
@@ -105,9 +103,10 @@ fn collect_parts(cluster: &ClusterArgs) -> Vec<(&'static str, Result<String>)> {
     });
     let file = cluster.file().map(|file| format!("{} and ", file.display())).unwrap_or_default();
     let local_source = format!("{file}the environment of this command");
-    let status_source = cluster
-        .addresses()
-        .map_or_else(|| format!("the controllers in {local_source}"), str::to_owned);
+    let status_source = match cluster.location() {
+        Location::Addresses(addresses) => addresses,
+        _ => format!("the controllers in {local_source}"),
+    };
     vec![
         ("Versions", Ok(with_source("this command and its host", &format_versions()))),
         ("Configuration", format_configuration(cluster).map(|it| with_source(local_source, &it))),
@@ -159,7 +158,7 @@ fn format_versions() -> String {
 
 fn format_configuration(cluster: &ClusterArgs) -> Result<String> {
     ensure!(
-        cluster.addresses().is_none(),
+        !cluster.has_addresses(),
         "name the properties file of a controller instead of an address"
     );
     let (file, keys) = (cluster.file(), yakt_core::rules::configs::config_keys::broker_key_names());

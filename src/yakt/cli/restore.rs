@@ -14,13 +14,13 @@ pub(super) use self::arguments::RestoreArgs;
 use self::plan_json::plan_json;
 use self::plan_text::{format_plan, format_records_to_save, format_result};
 use self::sources::RestoreSource;
-use super::{block_on, load_settings, print_line};
+use super::{block_on, print_line};
 use crate::admin::backup::restore::{
     BrokerConfigClients, ClusterLogins, KeepReason, ObjectKindOptions, PlanCode, RestoreOutcome,
     read_node_files,
 };
 use crate::admin::backup::{RestorePlan, RestoreSelection};
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::system::clock::SystemClock;
 use yakt_core::base::text::phrases::count_text;
 use yakt_core::base::time_and_random::Clock;
@@ -107,9 +107,7 @@ fn check_complete(plan: &RestorePlan) -> Result<()> {
 impl<'a> RestoreRun<'a> {
     fn read(args: &'a RestoreArgs) -> Result<Self> {
         let controllers = args.cluster_options.bootstrap_controllers()?;
-        let has_node = args.cluster_options.addresses().is_none();
-        let node =
-            load_settings(args.cluster_options.file().as_deref(), &[]).ok().filter(|_| has_node);
+        let node = args.cluster_options.location().node_settings().ok().flatten();
         let mut source = RestoreSource::read(args, &controllers, node.as_ref())?;
         let patterns = |names: &[String]| names.iter().cloned().map(Into::into).collect();
         let selection = RestoreSelection {

@@ -18,8 +18,8 @@ use super::cluster_args::ClusterArgs;
 use super::waiting::TimeLimit;
 use super::{block_on, print_line};
 use crate::admin::inspect::{self, ClusterStatus, ProbedVoter, QuorumStatus, VoterStatus};
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::client::cluster_address::ClusterAddress;
-use crate::client::kafka_client::BootstrapControllers;
 use yakt_core::base::ids::BrokerId;
 use yakt_core::base::text::escaping::escape_line;
 use yakt_core::base::text::phrases::{count_text, first_ids};
@@ -49,10 +49,10 @@ pub(super) struct StatusArgs {
 /// answers.
 pub(super) fn run_status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
     let (cluster, limit) = (&args.cluster_options, TimeLimit::of_wait(args.wait));
-    let source = Cell::new(Some(find_source(cluster)?));
+    let source = Cell::new(Some(cluster.listeners()?));
     // After an error the protocol is detected again, because an address that did not answer may not have shown it.
     let request = async || {
-        let known_source = source.take().map_or_else(|| find_source(cluster), Ok)?;
+        let known_source = source.take().map_or_else(|| cluster.listeners(), Ok)?;
         let result = Box::pin(fetch_status(cluster, &known_source)).await;
         result.inspect(|_| source.set(Some(known_source)))
     };
@@ -75,16 +75,8 @@ pub(super) fn run_status(args: &StatusArgs) -> anyhow::Result<ExitCode> {
 
 /// What the command prints with `--verbose`.
 pub(super) fn status_text(cluster: &ClusterArgs) -> anyhow::Result<String> {
-    let (status, probed_voters) = block_on(fetch_status(cluster, &find_source(cluster)?))??;
+    let (status, probed_voters) = block_on(fetch_status(cluster, &cluster.listeners()?))??;
     Ok(format_status(&status, &probed_voters, true))
-}
-
-/// The listeners to ask. It fails only for invalid arguments and files, and at the end of `--timeout`.
-fn find_source(cluster: &ClusterArgs) -> anyhow::Result<ClusterAddress> {
-    Ok(match cluster.http_client()? {
-        Some(client) => ClusterAddress::Http(client),
-        None => ClusterAddress::Controllers(cluster.bootstrap_controllers()?),
-    })
 }
 
 /// The state of the cluster. The voters are probed if YAKt's controllers have no leader.
@@ -114,7 +106,7 @@ async fn fetch_status(
 /// The fields of `/v1/health`, and what the screen shows.
 fn format_json(status: &ClusterStatus, probed_voters: &[ProbedVoter]) -> anyhow::Result<String> {
     let ClusterStatus { observer, versions, health, .. } = status;
-    let (HealthAssessment { claims, remedies, causes, .. }, notes) = (health, health.notes());
+    let HealthAssessment { claims, remedies, causes, notes, .. } = health;
     let quorum = status.quorum.as_ref().map(|quorum| {
         let voters = quorum.voters.iter().map(|voter| {
             json!({
@@ -195,10 +187,7 @@ fn format_status(
         text += "Note        Without a leader, these figures are from one controller's copy, and can be outdated.\n";
     }
     text.extend(
-        health
-            .notes()
-            .iter()
-            .map(|note| format!("Note        {}\n", escape_line(&note.full_text()))),
+        health.notes.iter().map(|note| format!("Note        {}\n", escape_line(&note.full_text()))),
     );
     text.extend(observer.map(format_observer_report));
     text.extend(health.moves.iter().map(|moves| format!("Moves       {}\n", escape_line(moves))));
@@ -499,7 +488,7 @@ mod tests {
             ..ObserverReport::default()
         };
         status.observer = Some(observer);
-        status.health.set_notes(vec![NoteKind::ClaimedBroker.with_text(text())]);
+        status.health.notes = vec![NoteKind::ClaimedBroker.with_text(text())];
         let output = format_status(&status, &[], false);
         assert_eq!(output.matches(r"a\nb").count(), 9, "{output}");
     }

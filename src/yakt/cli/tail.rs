@@ -6,19 +6,18 @@ use clap::Args;
 use serde_json::Value;
 
 use super::block_on_multi_thread;
-use super::cluster_args::ConnectionArgs;
+use super::cluster_args::ClusterArgs;
 use super::history_filters::{FILTERS_HEADING, RequestFilterArgs, query_string};
 use super::history_source::{ConsistencyArgs, HistorySource, print_warning};
+use super::location::Location;
 use super::log_start::LogStartCheck;
 use super::stdout_lines::{Lines, wait_until_closed};
 use super::time_option::TimeOption;
-use crate::admin::inspect::observe::QuorumFollower;
+use crate::admin::inspect::observe::QuorumObserver;
 use crate::admin::inspect::{ChangeQuery, ChangesEnd, MetadataSource, WatchEvent};
-use crate::client::cluster_address::ClusterAddress;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::client::http_client::HttpClient;
-use crate::client::kafka_client::BootstrapControllers;
 use crate::http::{ChangeFilter, OffsetOrTime, audit_entries};
-use yakt_core::base::text::escaping::quote_shell_argument;
 use yakt_core::base::time_and_random::utc;
 use yakt_core::describe::ResourceNames;
 use yakt_core::describe::resource_names::{ReplayedNames, UNKNOWN_NAMES_WARNING};
@@ -28,16 +27,16 @@ use yakt_core::records::batch::Batch;
 /// An election of Apache's controllers takes less time, and causes no warning.
 const SILENCE_WARNING_TIME: Duration = Duration::from_secs(5);
 
+const LOCATION_HELP: &str = "An address or the directory of a running node or observer, which is followed; or a stopped \
+    controller's directory or a .log file of Kafka's, which is printed to its end. A properties file without a filter means \
+    -c FILE --until now. By default the node that the environment variables configure, or a node with default settings on \
+    this machine";
+
 #[derive(Clone, Debug, Args)]
+#[command(mut_arg("at", |arg| arg.value_name("HOST:PORT,...|FILE|DIR").help(LOCATION_HELP)))]
 pub(super) struct TailArgs {
-    /// An address or the directory of a running node or observer, which is followed; or a stopped controller's directory or
-    /// a .log file of Kafka's, which is printed to its end. A properties file without a filter means -c FILE --until now. By default the node that the
-    /// environment variables configure, or a node with default settings on this machine.
-    #[arg(value_name = "HOST:PORT,...|FILE|DIR", conflicts_with = "bootstrap_controller")]
-    at: Option<String>,
-    /// The properties file of the node to follow.
-    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["at", "bootstrap_controller"])]
-    config: Option<String>,
+    #[command(flatten)]
+    cluster: ClusterArgs,
     /// Start at a time like 10m, yesterday or '2026-11-24 08:10' (local time unless it has a zone), or at an offset of the log.
     #[arg(short, long, value_name = "WHEN", allow_hyphen_values = true, value_parser = TimeOption::parse)]
     since: Option<TimeOption>,
@@ -50,8 +49,6 @@ pub(super) struct TailArgs {
     json: bool,
     #[command(flatten)]
     consistency: ConsistencyArgs,
-    #[command(flatten)]
-    connection: ConnectionArgs,
     #[command(flatten)]
     filter: FilterArgs,
 }
@@ -93,13 +90,12 @@ impl FilterArgs {
 impl TailArgs {
     /// The beginning of a `yakt restore` for the same cluster. That command takes no directory.
     fn restore_command(&self) -> String {
-        let cluster = match (&self.at, &self.config) {
-            (Some(at), _) if std::path::Path::new(at).is_dir() => " -c FILE".to_owned(),
-            (Some(at), _) => format!(" {}", quote_shell_argument(at)),
-            (None, Some(file)) => format!(" -c {}", quote_shell_argument(file)),
-            (None, None) => String::new(),
-        };
-        format!("yakt restore{cluster}{}", self.connection.arguments_text())
+        match self.cluster.location() {
+            Location::Directory(_) => {
+                format!("yakt restore -c FILE{}", self.cluster.connection_text())
+            }
+            _ => format!("yakt restore{}", self.cluster.arguments_text()),
+        }
     }
 }
 
@@ -107,10 +103,9 @@ impl TailArgs {
 pub(super) fn run_tail(args: &TailArgs) -> anyhow::Result<()> {
     let mut args = args.clone();
     // Scripts rely on the end of `yakt tail FILE`. No release has had both that end and filters.
-    let is_properties_file = |at: &str| {
-        ClusterAddress::is_path(at) && !MetadataSource::is_log_path(std::path::Path::new(at))
-    };
-    if args.at.as_deref().is_some_and(is_properties_file)
+    let location = args.cluster.location();
+    if args.cluster.has_argument()
+        && matches!(location, Location::PropertiesFile(_))
         && args.until.is_none()
         && args.filter.parameters().next().is_none()
     {
@@ -120,13 +115,8 @@ pub(super) fn run_tail(args: &TailArgs) -> anyhow::Result<()> {
     args.since.iter().chain(&args.until).for_each(TimeOption::print_instant_of_local_time);
     let mut printer =
         Printer { stdout_lines: Lines::new(), is_json: args.json, undo: UndoHint::None };
-    let addresses = args.connection.bootstrap_controller.as_deref();
-    let location = args.at.as_deref().or(args.config.as_deref()).or(addresses);
-    match block_on_multi_thread(HistorySource::open(
-        location,
-        args.connection.command_config(),
-        args.consistency,
-    ))?? {
+    let source = HistorySource::open(&location, args.cluster.command_config(), args.consistency);
+    match block_on_multi_thread(source)?? {
         HistorySource::Http(client) => {
             printer.undo = UndoHint::Unexplained(args.restore_command());
             tail_node(args, &client, &mut printer)
@@ -177,7 +167,7 @@ fn tail_apache(
 ) -> anyhow::Result<()> {
     let mut image = Image::default();
     if args.since.is_some() || args.until.is_some() {
-        let source = block_on_multi_thread(MetadataSource::from_apache_controllers(controllers))??;
+        let source = block_on_multi_thread(MetadataSource::from_controllers(controllers, true))??;
         tail_log(args, &source, printer)?;
         printer.stdout_lines.flush()?;
         if args.until.is_some() {
@@ -187,7 +177,7 @@ fn tail_apache(
     }
     let filter = ChangeFilter::from_query(&args.filter.query())?;
     let follow = Box::pin(async {
-        let mut follower = QuorumFollower::in_memory(controllers, image);
+        let mut follower = QuorumObserver::in_memory(controllers, image);
         if args.since.is_none() {
             follower.catch_up().await?;
         }
@@ -302,13 +292,7 @@ impl Printer {
             let text = change["text"].as_str().unwrap_or_default();
             self.stdout_lines.write_line(format_args!("{time}  {author}{text}{undo}"))?;
         }
-        // Nodes of older releases send only the first changes of an entry.
-        match entry["more"].as_u64() {
-            None | Some(0) => Ok(()),
-            Some(omitted_count) => self
-                .stdout_lines
-                .write_line(format_args!("{time}  {author}{omitted_count} more changes")),
-        }
+        Ok(())
     }
 
     fn undo_suffix(&mut self, entry: &Value) -> anyhow::Result<String> {

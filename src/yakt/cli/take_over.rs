@@ -5,6 +5,7 @@ use std::slice;
 
 use anyhow::{Context, ensure};
 use clap::Args;
+use tokio::signal::unix::{SignalKind, signal};
 
 use super::{NodeFile, block_on_multi_thread, load_settings, print_line};
 use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
@@ -69,11 +70,22 @@ async fn migrate_from_directories(
     finish_migration(settings, &copies).await
 }
 
+/// A signal ends it with an error, so that the copy of the log is deleted. That copy holds secrets.
 async fn migrate_from_running_quorum(
     settings: Settings,
     servers: &str,
     check: bool,
 ) -> anyhow::Result<()> {
+    let mut interrupt = signal(SignalKind::interrupt()).context("cannot listen for SIGINT")?;
+    let mut terminate = signal(SignalKind::terminate()).context("cannot listen for SIGTERM")?;
+    tokio::select! {
+        result = Box::pin(follow_and_migrate(settings, servers, check)) => result,
+        _ = interrupt.recv() => anyhow::bail!("SIGINT: the migration is not finished"),
+        _ = terminate.recv() => anyhow::bail!("SIGTERM: the migration is not finished"),
+    }
+}
+
+async fn follow_and_migrate(settings: Settings, servers: &str, check: bool) -> anyhow::Result<()> {
     let servers = parse_addresses(servers).map_err(anyhow::Error::msg).context("--follow")?;
     let servers: Vec<_> = servers.into_iter().map(|address| (address.host, address.port)).collect();
     let security = ConnectionSecurity::load(&settings)?;

@@ -116,3 +116,13 @@ fn local_zone() -> Result<TimeZone, String> {
         None => Ok(TimeZone::UTC),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    /// jiff uses these zones if the host has no database.
+    #[test]
+    fn binary_has_the_time_zones() {
+        let zones = jiff::tz::TimeZoneDatabase::bundled();
+        assert!(zones.get("UTC").is_ok() && zones.get("Europe/Berlin").is_ok());
+    }
+}

@@ -15,10 +15,11 @@ use super::waiting::{TimeLimit, print_waiting};
 use super::{block_on, load_settings, print_line};
 use crate::admin::maintenance::fetch_stop_report;
 use crate::admin::voters::{
-    ActiveQuorum, ChangeOutcome, ControllerChange, NoActiveController, attempt_change,
-    request_to_add,
+    ActiveQuorum, ChangeOutcome, ControllerChange, attempt_change, request_to_add,
 };
-use crate::client::kafka_client::{BootstrapControllers, read_properties};
+use crate::client::bootstrap_controllers::BootstrapControllers;
+use crate::client::leader_search::NoLeader;
+use crate::client::properties_file::read_properties;
 use yakt_core::base::ids::{BrokerId, ReplicaState, listed};
 use yakt_core::base::refusal::Refusal;
 use yakt_core::base::text::escaping::escape_line;
@@ -129,7 +130,7 @@ impl VoterCommand {
     ) -> Result<Self> {
         let find = async || Box::pin(ActiveQuorum::find(controllers)).await;
         let mut result = find().await;
-        if result.as_ref().is_err_and(|error| error.is::<NoActiveController>()) {
+        if result.as_ref().is_err_and(|error| error.is::<NoLeader>()) {
             let limit = TimeLimit::new(CATCH_UP_TIME_MAX).reporting_to(report_wait);
             result = limit.repeat_request(result, find, |_| None).await;
         }
@@ -181,7 +182,7 @@ impl VoterCommand {
                 if may_be_joining { ". If it is being added, --yes cancels that" } else { "" };
             bail!("node {number} is not a voter; the voters are {}{hint}", listed(others));
         }
-        // Leaders of older releases begin a change that they cannot commit, which stops all writes.
+        // The leader would refuse it too, but this check says why, and gives the others time to catch up.
         let nodes = [number];
         let check = async || Box::pin(fetch_stop_report(&self.controllers, &nodes)).await;
         let limit = TimeLimit::new(CATCH_UP_TIME_MAX).reporting_to(self.report_wait);

@@ -12,8 +12,9 @@ use anyhow::{Context, Result, ensure};
 use kafka_protocol::messages::ApiVersionsRequest;
 use tokio::time::Instant;
 
-use super::kafka_client::{KafkaClient, client_security, hide_joined_secrets, read_properties};
+use super::kafka_client::KafkaClient;
 use super::login_backoff::{LoginBackoff, RefusedOwnLogin};
+use super::properties_file::{client_security, hide_joined_secrets, read_properties};
 use crate::security::{ConnectionSecurity, HandshakeRejection, RefusedCertificate};
 use crate::system::environment::spawn_blocking;
 use yakt_core::base::ids::security_protocol;

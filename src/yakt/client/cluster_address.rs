@@ -9,13 +9,14 @@ use bytes::Bytes;
 use futures::future::select_ok;
 use futures::{FutureExt, TryFutureExt};
 use hyper::Method;
-use kafka_protocol::messages::{ApiVersionsRequest, DescribeClusterRequest};
+use kafka_protocol::messages::DescribeClusterRequest;
 use serde_json::Value;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
+use super::bootstrap_controllers::BootstrapControllers;
 use super::http_client::{HttpClient, HttpStatusError};
-use super::kafka_client::{BootstrapControllers, KafkaClient};
+use super::kafka_client::KafkaClient;
 use yakt_core::base::ids::HTTP_LISTENERS_TAG;
 use yakt_core::base::text::input_grammar::{AddressScheme, TypedAddress, parse_addresses};
 use yakt_core::settings::Settings;
@@ -33,11 +34,6 @@ pub(crate) enum ClusterAddress {
 }
 
 impl ClusterAddress {
-    /// Whether this argument is the name of a file or a directory.
-    pub(crate) fn is_path(text: &str) -> bool {
-        Path::new(text).exists() || !text.contains(':')
-    }
-
     /// Connects to find out which protocol these addresses speak. If none responds, their form decides, and the command
     /// reports the error. `command_config`: the file of `--command-config`.
     pub(crate) async fn detect_protocol(text: &str, command_config: Option<&Path>) -> Result<Self> {
@@ -80,7 +76,7 @@ impl ClusterAddress {
         let controllers =
             BootstrapControllers::find(Some(servers), None, command_config, &Settings::default())?;
         // Advertised addresses such as localhost can lead to another cluster from this machine.
-        let (cluster_id, _) = controllers.send_to_any_controller(async |mut client| client.describe_cluster().await).await.with_context(|| {
+        let (cluster_id, _) = controllers.send_to_any_controller(KafkaClient::describe_cluster).await.with_context(|| {
             format!("this command needs a controller listener, and those that {http} names do not respond")
         })?;
         check_cluster_id(&http, &cluster_id).await?;
@@ -95,23 +91,18 @@ impl BootstrapControllers {
         command_config: Option<&Path>,
         settings: &Settings,
     ) -> Result<HttpClient> {
-        let mut causes = Vec::new();
-        for server in &self.servers {
-            match self.http_client_for_controller(server, command_config, settings).await {
-                Ok(http) => return Ok(http),
-                Err(error) => causes.push(format!("{error:#}")),
-            }
-        }
-        Err(anyhow!("{}", causes.join("; ")))
+        self.send_to_any_controller(async |client| {
+            Self::http_client_for_controller(client, command_config, settings).await
+        })
+        .await
     }
 
     async fn http_client_for_controller(
-        &self,
-        server: &(String, u16),
+        client: &mut KafkaClient,
         command_config: Option<&Path>,
         settings: &Settings,
     ) -> Result<HttpClient> {
-        let mut client = KafkaClient::connect(&self.security, server).await?;
+        let server = client.server.clone();
         let mut request = DescribeClusterRequest::default();
         request.unknown_tagged_fields.insert(HTTP_LISTENERS_TAG, Bytes::new());
         let response = client.send(0, &request).await?;
@@ -184,11 +175,9 @@ async fn probe_address(
                     }
                 }
                 None => {
-                    let request = async |mut client: KafkaClient| {
-                        client.send(0, &ApiVersionsRequest::default()).await
-                    };
-                    bootstrap_controllers(std::slice::from_ref(address), command_config)?
-                        .send_to_any_controller(request)
+                    let addresses = std::slice::from_ref(address);
+                    bootstrap_controllers(addresses, command_config)?
+                        .connect_to_any()
                         .await
                         .map(drop)
                 }

@@ -9,7 +9,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 
 use super::http_client::{HttpClient, HttpClientCredentials};
-use super::kafka_client;
+use super::properties_file;
 use crate::security::ConnectionSecurity;
 use crate::security::operator_token::OperatorToken;
 use yakt_core::base::ids::is_loopback;
@@ -39,7 +39,10 @@ impl HttpClient {
         }
         let mut keys = match command_config {
             Some(command_config) => {
-                kafka_client::client_security(&kafka_client::read_properties(command_config)?)?.1
+                properties_file::client_security(&properties_file::read_properties(
+                    command_config,
+                )?)?
+                .1
             }
             None => ListenerSecurityKeys {
                 tls: settings.yakt_http_tls.clone(),

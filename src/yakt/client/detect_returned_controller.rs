@@ -5,7 +5,7 @@
 
 use anyhow::Result;
 
-use super::single_controller_connection::ControllerConnection;
+use super::kafka_client::KafkaClient;
 use super::{log_fetcher, quorum_description};
 use crate::security::ConnectionSecurity;
 use yakt_core::base::ids::{BrokerId, Epoch, SKIPPED_EPOCHS};
@@ -19,11 +19,13 @@ pub(crate) async fn leader_at(
     server: &(String, u16),
     epoch: Epoch,
 ) -> Result<Option<(BrokerId, Epoch)>> {
-    let mut connection = ControllerConnection::open(security, server).await?;
+    let mut connection = KafkaClient::connect(security, server).await?;
     if log_fetcher::fetch_cluster_id(&mut connection).await? != settings.identity.cluster_id {
         return Ok(None);
     }
-    let quorum = quorum_description::describe_quorum(&mut connection).await?;
+    let Some(quorum) = quorum_description::describe_quorum(&mut connection).await? else {
+        return Ok(None);
+    };
     let leader = quorum.voters.iter().find(|voter| voter.id == quorum.leader);
     let leader = leader.map(|voter| (voter.id, voter.directory_id));
     // A quorum of one takes an epoch from the clock at each start, which may be later than the current one.

@@ -10,14 +10,14 @@ use kafka_protocol::messages::end_quorum_epoch_request::{
 };
 use kafka_protocol::messages::{EndQuorumEpochRequest, TopicName};
 
-use super::quorum_description::{HostAndPort, fetch_quorum_description, voter_address};
-use super::single_controller_connection::ControllerConnection;
+use super::kafka_client::{HostAndPort, KafkaClient};
+use super::quorum_description::{fetch_quorum_description, voter_address};
 use crate::feed::SuccessorQuorum;
 use crate::security::ConnectionSecurity;
 use yakt_core::base::ids::{Endpoint, Epoch, METADATA_TOPIC, Voter};
 
 /// The leader of these controllers.
-pub(crate) async fn find_leader(
+pub(crate) async fn describe_successors(
     security: &ConnectionSecurity,
     successors: &[Voter],
 ) -> Result<SuccessorQuorum> {
@@ -62,8 +62,8 @@ async fn send_end_quorum_epoch(
     address: &HostAndPort,
     request: &EndQuorumEpochRequest,
 ) -> Result<()> {
-    let mut connection = ControllerConnection::open(security, address).await?;
-    let response = connection.send(request, 1).await?;
+    let mut connection = KafkaClient::connect(security, address).await?;
+    let response = connection.send(1, request).await?;
     ensure!(response.error_code == 0, "error {}", response.error_code);
     Ok(())
 }

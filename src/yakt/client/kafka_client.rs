@@ -1,14 +1,11 @@
-//! A Kafka client for controllers. It uses requests that every listener answers, with the listener's TLS and
-//! SASL settings.
+//! The one client of Kafka's protocol: a connection to a controller or a broker, for one request at a time.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use bytes::{BufMut, Bytes, BytesMut};
-use kafka_protocol::error::ResponseError;
+use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use kafka_protocol::messages::{
     ApiVersionsRequest, DescribeClusterRequest, MetadataRequest, MetadataResponse, RequestHeader,
@@ -18,22 +15,17 @@ use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request};
 use tokio::time::Instant;
 
 use super::awaited_responses::AwaitedResponse;
-use super::log_fetcher::{CONTROLLERS, check_error_code};
-use super::read_kubernetes_secrets;
+use super::error_code::check_error_code;
 use crate::security::ConnectionSecurity;
 use crate::system::sockets::{ConnectionStream, transfer};
+use yakt_core::api::describe_cluster::CONTROLLERS;
 use yakt_core::api::describe_quorum_request;
-use yakt_core::base::files::read_small_file;
 use yakt_core::base::ids::{ApiKey, COMMAND_CLIENT_ID, Endpoint};
-use yakt_core::settings::listener_security::ListenerSecurityKeys;
-use yakt_core::settings::listeners::{join, parse_servers};
-use yakt_core::settings::{
-    Settings, config_providers, jaas_file, listener_security, parse_properties,
-};
+use yakt_core::settings::listeners::join;
 
 /// Timeout of a connection attempt.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for the start of a response, and for each further part of it.
+/// The default of [`KafkaClient::response_timeout`].
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Number of requests that measure the round trip.
 const ROUND_TRIPS: usize = 5;
@@ -48,143 +40,42 @@ pub(crate) const METADATA_VERSION: i16 = 12;
 /// The first version of DescribeQuorum with the addresses of the voters; Kafka 3.9 added it.
 pub(crate) const DESCRIBE_QUORUM_OF_3_9: i16 = 2;
 
-/// The controllers of a cluster, and how to connect to them.
-#[derive(Debug)]
-pub(crate) struct BootstrapControllers {
-    /// Their addresses.
-    pub servers: Vec<(String, u16)>,
-    /// TLS and SASL for the connections.
-    pub security: ConnectionSecurity,
-    /// The properties file that has named them. It stands in for those of all brokers, if the
-    /// controllers turn out to be Apache's.
-    pub file: Option<PathBuf>,
-}
-
-impl BootstrapControllers {
-    /// The controllers at these addresses, or those that this properties file names; without either, the node
-    /// of these settings. `command_config`: a file as Kafka's tools take it for `--command-config`.
-    pub(crate) fn find(
-        addresses: Option<Vec<(String, u16)>>,
-        file: Option<&Path>,
-        command_config: Option<&Path>,
-        settings: &Settings,
-    ) -> Result<Self> {
-        let properties =
-            file.map(read_properties).transpose()?.unwrap_or_else(|| settings.given.clone());
-        let servers = match addresses {
-            Some(servers) => servers,
-            None => match (bootstrap_controllers(&properties)?, file) {
-                (servers, _) if !servers.is_empty() => servers,
-                (_, Some(file)) => bail!("{} names no controllers", file.display()),
-                (_, None) => vec![local_address(settings)],
-            },
-        };
-        let (listener, keys) = match command_config {
-            Some(command_config) => client_security(&read_properties(command_config)?)?,
-            None => listener_security::of_broker(&properties).map_err(anyhow::Error::msg)?,
-        };
-        Ok(Self {
-            servers,
-            security: ConnectionSecurity::to_dial(listener, &keys)?,
-            file: file.map(Path::to_owned),
-        })
-    }
-
-    /// Whether the first controller that answers is one of Apache's.
-    pub(crate) async fn are_apache(&self) -> Result<bool> {
-        self.send_to_any_controller(async |mut client| client.is_apache_controller().await).await
-    }
-
-    /// The cluster id. `None`: Apache's controller refuses it to a user without Alter on the cluster, or has a
-    /// `metadata.version` below 3.7.
-    pub(crate) async fn cluster_id_if_allowed(&self) -> Result<Option<String>> {
-        use ResponseError::{ClusterAuthorizationFailed, UnsupportedVersion};
-        self.send_to_any_controller(async |mut client| {
-            let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
-            let response = client.send(1, &request).await?;
-            match ResponseError::try_from_code(response.error_code) {
-                Some(ClusterAuthorizationFailed | UnsupportedVersion) => Ok(None),
-                _ => check_error_code(response.error_code)
-                    .map(|()| Some(response.cluster_id.to_string())),
-            }
-        })
-        .await
-    }
-
-    /// Asks the controllers one after another until one of them answers.
-    pub(crate) async fn send_to_any_controller<T>(
-        &self,
-        send: impl AsyncFn(KafkaClient) -> Result<T>,
-    ) -> Result<T> {
-        let mut errors = Vec::new();
-        for server in &self.servers {
-            let attempt = async { send(KafkaClient::connect(&self.security, server).await?).await };
-            match attempt.await {
-                Ok(response) => return Ok(response),
-                Err(error) => errors.push(format!("{error:#}")),
-            }
-        }
-        bail!("{}", errors.join("; "))
-    }
-}
-
-/// The security settings in a file as Kafka's tools take it for `--command-config`. A node's own file works
-/// as well.
-pub(crate) fn client_security(
-    properties: &BTreeMap<String, String>,
-) -> Result<(String, ListenerSecurityKeys)> {
-    let is_client_config = properties.contains_key("security.protocol");
-    let keys = if is_client_config {
-        listener_security::of_client(properties)
-    } else {
-        listener_security::of_broker(properties)
-    };
-    keys.map_err(|reason| hide_joined_secrets(properties, anyhow::Error::msg(reason)))
-}
-
-/// Replaces an error about these properties if it could quote a secret, because lines of their file are joined.
-pub(super) fn hide_joined_secrets(
-    properties: &BTreeMap<String, String>,
-    error: anyhow::Error,
-) -> anyhow::Error {
-    const SECRET_ENDINGS: [&str; 4] = ["password", "secret", "jaas.config", "keystore.key"];
-    let is_secret = |key: &str| SECRET_ENDINGS.iter().any(|it| key.trim_end().ends_with(it));
-    // Errors never quote the value of a secret key.
-    let mut entries = properties.iter().filter(|(key, _)| key.contains('.') && !is_secret(key));
-    match entries.find(|(_, value)| value.replace(": ", "=").rsplit('=').skip(1).any(is_secret)) {
-        Some((key, _)) => anyhow::anyhow!(
-            "the value of {key} contains other keys: each key needs a line of its own"
-        ),
-        None => error,
-    }
-}
-
-/// The address of this node on its own machine.
-pub(crate) fn local_address(settings: &Settings) -> (String, u16) {
-    let endpoint = settings.controller_endpoint();
-    let host = if endpoint.is_wildcard() { "localhost" } else { &endpoint.host };
-    (host.to_owned(), endpoint.port)
-}
+pub(crate) type HostAndPort = (String, u16);
 
 /// An open connection to a node.
 pub(crate) struct KafkaClient {
     stream: ConnectionStream,
     /// The node's address, for messages.
     pub(crate) address: String,
+    pub(crate) server: HostAndPort,
+    /// Timeout for the start of a response, and for each further part of it.
+    pub(crate) response_timeout: Duration,
+    /// That of the last request.
+    correlation_id: i32,
     has_responded: bool,
+    /// Empty until the node was asked.
+    apis: Vec<ApiVersion>,
 }
 
 impl KafkaClient {
     pub(crate) async fn connect(
         security: &ConnectionSecurity,
-        server: &(String, u16),
+        server: &HostAndPort,
     ) -> Result<Self> {
         let (host, port) = server.clone();
         let address = join(&host, port);
         let endpoint = Endpoint { name: String::new(), host, port };
         let _pending = AwaitedResponse::begin_at(&address);
         let stream = security.connect(&[endpoint], CONNECT_TIMEOUT).await?;
-        Ok(Self { stream, address, has_responded: false })
+        Ok(Self {
+            stream,
+            address,
+            server: server.clone(),
+            response_timeout: RESPONSE_TIMEOUT,
+            correlation_id: 0,
+            has_responded: false,
+            apis: Vec::new(),
+        })
     }
 
     /// Sends a request in this version and returns the response.
@@ -204,24 +95,52 @@ impl KafkaClient {
         version: i16,
         request: &R,
     ) -> Result<Bytes> {
+        let mut frame = self.begin_frame(R::KEY, version, R::header_version(version))?;
+        request.encode(&mut frame, version)?;
+        self.exchange(frame, R::Response::header_version(version)).await
+    }
+
+    /// Sends this body with one of YAKt's private API keys, and returns the body of the response.
+    pub(crate) async fn send_private_request(
+        &mut self,
+        key: i16,
+        version: i16,
+        body: &[u8],
+    ) -> Result<Bytes> {
+        let mut frame = self.begin_frame(key, version, 1)?;
+        frame.put_slice(body);
+        self.exchange(frame, 0).await
+    }
+
+    /// The place for the length of a new request, and its header.
+    fn begin_frame(&mut self, key: i16, version: i16, header_version: i16) -> Result<BytesMut> {
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        let header = RequestHeader::default()
+            .with_request_api_key(key)
+            .with_request_api_version(version)
+            .with_correlation_id(self.correlation_id)
+            .with_client_id(Some(COMMAND_CLIENT_ID.into()));
+        let mut frame = BytesMut::zeroed(size_of::<i32>());
+        header.encode(&mut frame, header_version)?;
+        Ok(frame)
+    }
+
+    async fn exchange(&mut self, frame: BytesMut, header_version: i16) -> Result<Bytes> {
         let _pending = AwaitedResponse::begin_at(&self.address);
-        let result = self.send_and_receive(version, request).await;
+        let result = self.send_and_receive(frame, header_version).await;
         result.with_context(|| format!("{} does not answer", self.address))
     }
 
-    async fn send_and_receive<R: Request>(&mut self, version: i16, request: &R) -> Result<Bytes> {
-        let header = RequestHeader::default()
-            .with_request_api_key(R::KEY)
-            .with_request_api_version(version)
-            .with_client_id(Some(COMMAND_CLIENT_ID.into()));
-        let mut frame = BytesMut::new();
-        frame.put_i32(0);
-        header.encode(&mut frame, R::header_version(version))?;
-        request.encode(&mut frame, version)?;
+    async fn send_and_receive(
+        &mut self,
+        mut frame: BytesMut,
+        header_version: i16,
+    ) -> Result<Bytes> {
+        let time_limit = self.response_timeout;
         let length = i32::try_from(frame.len() - size_of::<i32>()).context("a long request")?;
         frame[..size_of::<i32>()].copy_from_slice(&length.to_be_bytes());
-        transfer::write_bytes(&mut self.stream, &frame, RESPONSE_TIMEOUT).await?;
-        let length = match transfer::read_length(&mut self.stream, RESPONSE_TIMEOUT).await {
+        transfer::write_bytes(&mut self.stream, &frame, time_limit).await?;
+        let length = match transfer::read_length(&mut self.stream, time_limit).await {
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {
                 bail!("no answer came in time")
             }
@@ -238,9 +157,10 @@ impl KafkaClient {
         );
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         ensure!(length <= RESPONSE_BYTES_MAX, "its answer has {length} bytes");
-        let response = transfer::read_bytes(&mut self.stream, length, RESPONSE_TIMEOUT).await?;
+        let response = transfer::read_bytes(&mut self.stream, length, time_limit).await?;
         let mut response = Bytes::from(response);
-        ResponseHeader::decode(&mut response, R::Response::header_version(version))?;
+        let header = ResponseHeader::decode(&mut response, header_version)?;
+        ensure!(header.correlation_id == self.correlation_id, "it has answered another request");
         self.has_responded = true;
         Ok(response)
     }
@@ -256,10 +176,18 @@ impl KafkaClient {
         Ok(shortest_time)
     }
 
-    /// Whether this is one of Apache's controllers. They do not offer Metadata, and log an error for each request that they
-    /// do not offer. It fails for those before Kafka 3.9, and for those that require a login that this connection lacks.
-    pub(crate) async fn is_apache_controller(&mut self) -> Result<bool> {
-        let apis = self.send(0, &ApiVersionsRequest::default()).await?.api_keys;
+    /// The APIs of this listener. They need no login, and are requested once.
+    pub(super) async fn supported_apis(&mut self) -> Result<&[ApiVersion]> {
+        if self.apis.is_empty() {
+            self.apis = self.send(0, &ApiVersionsRequest::default()).await?.api_keys;
+        }
+        Ok(&self.apis)
+    }
+
+    /// Whether it lists the APIs of Apache's controllers. They do not offer Metadata, and log an error for each request that
+    /// they do not offer. It fails for those before Kafka 3.9, which close the connection at the requests of a follower.
+    pub(crate) async fn has_apache_apis(&mut self) -> Result<bool> {
+        let apis = self.supported_apis().await?;
         let find = |key: ApiKey| apis.iter().find(|api| api.api_key == key as i16);
         let Some(describe_quorum) = find(ApiKey::DescribeQuorum) else { return Ok(false) };
         let is_apache = find(ApiKey::Metadata).is_none();
@@ -268,6 +196,12 @@ impl KafkaClient {
             "the controller at {} is older than Kafka 3.9: upgrade the controllers and brokers first",
             self.address
         );
+        Ok(is_apache)
+    }
+
+    /// Works like `has_apache_apis`, but also fails if Apache's controller requires a login that this connection lacks.
+    pub(crate) async fn is_apache_controller(&mut self) -> Result<bool> {
+        let is_apache = self.has_apache_apis().await?;
         if is_apache {
             // ApiVersions is answered before a login. Any other request shows whether one is missing.
             self.send_without_decoding(DESCRIBE_QUORUM_OF_3_9, &describe_quorum_request()).await?;
@@ -276,7 +210,7 @@ impl KafkaClient {
     }
 
     /// The cluster id, and the address of the active controller, if there is one.
-    pub(crate) async fn describe_cluster(&mut self) -> Result<(String, Option<(String, u16)>)> {
+    pub(crate) async fn describe_cluster(&mut self) -> Result<(String, Option<HostAndPort>)> {
         if self.is_apache_controller().await? {
             let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
             let response = self.send(1, &request).await?;
@@ -298,34 +232,4 @@ impl KafkaClient {
             leader.map(|broker| (broker.host.to_string(), u16::try_from(broker.port).unwrap_or(0)));
         Ok((response.cluster_id.map(|id| id.to_string()).unwrap_or_default(), leader))
     }
-}
-
-/// Reads a properties file, and resolves its config providers.
-pub(crate) fn read_properties(file: &Path) -> Result<BTreeMap<String, String>> {
-    let text = read_small_file(file).map_err(anyhow::Error::from);
-    let properties = text.and_then(|text| parse_properties(&text));
-    let mut properties = properties.with_context(|| format!("cannot read {}", file.display()))?;
-    let environment = std::env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .collect();
-    config_providers::resolve(&mut properties, &environment, &read_kubernetes_secrets::read_object)
-        .map_err(anyhow::Error::msg)?;
-    jaas_file::resolve(&mut properties, &environment).map_err(anyhow::Error::msg)?;
-    Ok(properties)
-}
-
-/// The controllers that a broker's or a controller's properties name, if any.
-pub(crate) fn bootstrap_controllers(
-    properties: &BTreeMap<String, String>,
-) -> Result<Vec<(String, u16)>> {
-    let text = |key: &str| properties.get(key).map_or("", String::as_str);
-    let voters = text("controller.quorum.voters");
-    // Each is `id@host:port`.
-    let voters = voters.split(',').filter_map(|voter| Some(voter.split_once('@')?.1));
-    let voters = voters.collect::<Vec<_>>().join(",");
-    let servers = match text("controller.quorum.bootstrap.servers") {
-        "" => voters.as_str(),
-        servers => servers,
-    };
-    parse_servers(servers).map_err(anyhow::Error::msg)
 }

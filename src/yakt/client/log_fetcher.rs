@@ -5,8 +5,9 @@
 
 use std::fs::File;
 use std::io::Write;
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::PartitionData;
@@ -17,10 +18,14 @@ use kafka_protocol::messages::{
     DescribeClusterRequest, FetchRequest, FetchResponse, FetchSnapshotRequest, TopicName,
 };
 
-use super::single_controller_connection::ControllerConnection;
+use super::bootstrap_controllers::BootstrapControllers;
+use super::error_code::check_error_code;
+use super::kafka_client::KafkaClient;
+use super::leader_search::LeaderAnswer;
 use crate::feed::snapshot_file::SnapshotId;
-use crate::security::ConnectionSecurity;
-use yakt_core::base::ids::{BrokerId, Epoch, METADATA_TOPIC, METADATA_TOPIC_ID, NO_BROKER, Offset};
+use yakt_core::api::describe_cluster::CONTROLLERS;
+use yakt_core::base::ids::{BrokerId, Epoch, METADATA_TOPIC, METADATA_TOPIC_ID, Offset};
+use yakt_core::base::refusal::Refusal;
 use yakt_core::records::batch::{Batch, CutTail};
 use yakt_core::rules::access::omitted_authorizer;
 
@@ -28,8 +33,9 @@ use yakt_core::rules::access::omitted_authorizer;
 const FETCH_BYTES: i32 = 8 * 1024 * 1024;
 /// The leader answers after this time even without new records. This shows that nothing is missing.
 const WAIT_MS: i32 = 100;
-/// Endpoint type of controllers in DescribeCluster.
-pub(super) const CONTROLLERS: i8 = 2;
+/// A leader that is silent for this long is frozen or cut off, and its followers have elected another one.
+pub(crate) const FETCH_TIMEOUT: Duration = Duration::from_secs(5);
+const FETCH_VERSION: i16 = 17;
 
 /// The result of one Fetch request.
 #[derive(Debug)]
@@ -54,62 +60,18 @@ pub(crate) enum FetchedNext {
 pub(crate) struct LeaderConnection {
     pub(crate) id: BrokerId,
     pub(crate) epoch: Epoch,
-    pub(crate) connection: ControllerConnection,
+    pub(crate) connection: KafkaClient,
 }
 
 impl LeaderConnection {
-    /// Asks these controllers for the leader, as brokers do: each of them names it. `Ok(None)`: there is no
-    /// leader.
-    pub(crate) async fn connect_to_leader(
-        security: &ConnectionSecurity,
-        servers: &[(String, u16)],
-    ) -> Result<Option<Self>> {
-        let mut errors = Vec::new();
-        let mut is_reachable = false;
-        for server in servers {
-            match Self::find_via_controller(security, server).await {
-                Ok(Some(leader)) => return Ok(Some(leader)),
-                Ok(None) => is_reachable = true,
-                Err(error) => errors.push(format!("{error:#}")),
-            }
-        }
-        ensure!(is_reachable, "{}", errors.join("; "));
-        Ok(None)
-    }
-
-    /// The leader that this controller names, which may be itself.
-    async fn find_via_controller(
-        security: &ConnectionSecurity,
-        server: &(String, u16),
-    ) -> Result<Option<Self>> {
-        let connection = ControllerConnection::open(security, server).await?;
-        let leader = Self::connect_to_named_leader(security, connection).await;
-        leader.with_context(|| format!("{}:{}", server.0, server.1))
-    }
-
-    async fn connect_to_named_leader(
-        security: &ConnectionSecurity,
-        mut connection: ControllerConnection,
-    ) -> Result<Option<Self>> {
-        // No controller serves epoch 0, but each names the current epoch and leader in its response.
-        let response = connection.send(&fetch_request(0, SnapshotId::default()), 17).await?;
-        check_error_code(response.error_code)?;
-        let current_leader = response_partition(&response)?.current_leader.clone();
-        let (id, epoch) = (current_leader.leader_id, current_leader.leader_epoch);
-        let Some(endpoint) = response.node_endpoints.iter().find(|node| node.node_id == id) else {
-            return Ok(None);
-        };
-        // Only the leader accepts a request for an offset beyond every log, and answers it at once. If this
-        // is the leader, the connection stays: the address that it advertises may not work from here.
-        let past_end = SnapshotId { epoch, end_offset: Offset::MAX };
-        let response = connection.send(&fetch_request(epoch, past_end), 17).await?;
-        if response_partition(&response)?.error_code != 0 {
-            let address = (endpoint.host.to_string(), u16::try_from(endpoint.port)?);
-            let context = || format!("the leader, node {}, at {}:{}", id.0, address.0, address.1);
-            connection =
-                ControllerConnection::open(security, &address).await.with_context(context)?;
-        }
-        Ok(Some(Self { id, epoch, connection }))
+    /// Asks these controllers for the leader, as brokers do: each of them names it.
+    pub(crate) async fn find(
+        controllers: &BootstrapControllers,
+        election_wait: Duration,
+    ) -> Result<Self> {
+        let (connection, (id, epoch)) =
+            controllers.find_leader(election_wait, ask_by_fetch).await?;
+        Ok(Self { id, epoch, connection })
     }
 
     /// The id of its cluster.
@@ -118,15 +80,51 @@ impl LeaderConnection {
     }
 }
 
+/// The id and the epoch of this controller, if it leads.
+async fn ask_by_fetch(controller: &mut KafkaClient) -> Result<LeaderAnswer<(BrokerId, Epoch)>> {
+    controller.response_timeout = FETCH_TIMEOUT;
+    let is_apache = controller.has_apache_apis().await?;
+    // This also shows that no login is missing.
+    if !is_apache && controller.describe_cluster().await?.1.is_none() {
+        return Ok(LeaderAnswer::NotLeader(None));
+    }
+    // No controller serves epoch 0, but each names the current epoch and leader in its response.
+    let response = controller.send(FETCH_VERSION, &fetch_request(0, SnapshotId::default())).await;
+    let response = match response {
+        // A YAKt leader without a majority closes the connection, so that brokers try another node.
+        Err(_) if !is_apache => return Ok(LeaderAnswer::NotLeader(None)),
+        response => response?,
+    };
+    check_error_code(response.error_code)?;
+    let current_leader = &response_partition(&response)?.current_leader;
+    let (id, epoch) = (current_leader.leader_id, current_leader.leader_epoch);
+    let Some(endpoint) = response.node_endpoints.iter().find(|node| node.node_id == id) else {
+        return Ok(LeaderAnswer::NotLeader(None));
+    };
+    // Only the leader accepts a request for an offset beyond every log, and answers it at once. If this
+    // is the leader, the connection stays: the address that it advertises may not work from here.
+    let past_end = SnapshotId { epoch, end_offset: Offset::MAX };
+    let response = controller.send(FETCH_VERSION, &fetch_request(epoch, past_end)).await?;
+    Ok(if response_partition(&response)?.error_code == 0 {
+        LeaderAnswer::Final((id, epoch))
+    } else {
+        LeaderAnswer::NotLeader(Some((endpoint.host.to_string(), u16::try_from(endpoint.port)?)))
+    })
+}
+
 /// The id of this controller's cluster.
-pub(crate) async fn fetch_cluster_id(controller: &mut ControllerConnection) -> Result<String> {
+pub(crate) async fn fetch_cluster_id(controller: &mut KafkaClient) -> Result<String> {
     let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
-    let cluster = controller.send(&request, 1).await?;
+    let cluster = controller.send(1, &request).await?;
     // No permission would help at a controller whose authorizer is omitted.
     if let Some(reason) =
         cluster.error_message.filter(|text| text.contains(omitted_authorizer::CAUSE))
     {
-        bail!("{}", reason.trim_end_matches('.'));
+        return Err(Refusal::new(
+            ResponseError::ClusterAuthorizationFailed,
+            reason.trim_end_matches('.').to_owned(),
+        )
+        .into());
     }
     check_error_code(cluster.error_code).context("it did not return its cluster id")?;
     Ok(cluster.cluster_id.to_string())
@@ -134,42 +132,33 @@ pub(crate) async fn fetch_cluster_id(controller: &mut ControllerConnection) -> R
 
 /// Fetches from the leader of this epoch what follows `end`.
 pub(crate) async fn fetch_log(
-    leader: &mut ControllerConnection,
+    leader: &mut KafkaClient,
     epoch: Epoch,
     end: SnapshotId,
 ) -> Result<FetchedLog> {
-    fetch_as_consumer(NO_BROKER, leader, epoch, end).await
+    send_fetch(leader, &fetch_request(epoch, end), end).await
 }
 
-/// Works like `fetch_log`, but under the negative replica id of a consumer.
-pub(crate) async fn fetch_as_consumer(
+/// Works like `fetch_log`, but under the negative replica id of a consumer. With a cluster id, a leader of another cluster
+/// refuses it.
+pub(super) async fn fetch_as_consumer(
     consumer: BrokerId,
-    leader: &mut ControllerConnection,
-    epoch: Epoch,
-    end: SnapshotId,
-) -> Result<FetchedLog> {
-    let mut request = fetch_request(epoch, end);
-    request.replica_state.replica_id = consumer;
-    send_fetch(leader, &request, end).await
-}
-
-/// Works like `fetch_as_consumer`, but without a replica id. A leader of another cluster than this one refuses it.
-pub(crate) async fn fetch_from_cluster(
     cluster_id: Option<&str>,
     leader: &mut LeaderConnection,
     end: SnapshotId,
 ) -> Result<FetchedLog> {
-    let request =
+    let mut request =
         fetch_request(leader.epoch, end).with_cluster_id(cluster_id.map(|id| id.to_owned().into()));
+    request.replica_state.replica_id = consumer;
     send_fetch(&mut leader.connection, &request, end).await
 }
 
 async fn send_fetch(
-    leader: &mut ControllerConnection,
+    leader: &mut KafkaClient,
     request: &FetchRequest,
     end: SnapshotId,
 ) -> Result<FetchedLog> {
-    let mut response = leader.send(request, 17).await?;
+    let mut response = leader.send(FETCH_VERSION, request).await?;
     check_error_code(response.error_code).context("it refused the fetch request")?;
     let high_watermark = response_partition(&response)?.high_watermark;
     let partition = &mut response.responses[0].partitions[0];
@@ -222,7 +211,7 @@ fn response_partition(response: &FetchResponse) -> Result<&PartitionData> {
 
 /// Writes one of the leader's snapshots into an empty file.
 pub(crate) async fn download_snapshot(
-    leader: &mut ControllerConnection,
+    leader: &mut KafkaClient,
     epoch: Epoch,
     id: SnapshotId,
     file: &mut File,
@@ -241,7 +230,7 @@ pub(crate) async fn download_snapshot(
             .with_replica_id(BrokerId(-1))
             .with_max_bytes(FETCH_BYTES)
             .with_topics(vec![topic]);
-        let response = leader.send(&request, 1).await?;
+        let response = leader.send(1, &request).await?;
         let partition = response.topics.first().and_then(|topic| topic.partitions.first());
         let partition = partition.context("it did not return its snapshot")?;
         check_error_code(partition.error_code).context("it did not return its snapshot")?;
@@ -253,25 +242,5 @@ pub(crate) async fn download_snapshot(
             return Ok(());
         }
         ensure!(!chunk.is_empty(), "it did not return the rest of its snapshot");
-    }
-}
-
-pub(super) fn check_error_code(code: i16) -> Result<()> {
-    match ResponseError::try_from_code(code) {
-        None => Ok(()),
-        Some(error @ ResponseError::ClusterAuthorizationFailed) => bail!(
-            "{error:?} ({code}): this user lacks a permission on the cluster; reading the metadata log needs \
-             ClusterAction and Describe, and the cluster id needs Alter. A controller whose file lacks \
-             authorizer.class.name grants none while ACLs exist"
-        ),
-        Some(error @ ResponseError::MismatchedEndpointType) => {
-            bail!("{error:?} ({code}): this is the listener of a broker; name that of a controller")
-        }
-        Some(error @ ResponseError::InconsistentClusterId) => {
-            bail!(
-                "{error:?} ({code}): it belongs to another cluster than the one that was read before"
-            )
-        }
-        Some(error) => bail!("{error:?} ({code})"),
     }
 }

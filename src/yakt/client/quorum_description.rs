@@ -1,15 +1,16 @@
 //! An Apache quorum as its leader describes it.
 
-use anyhow::{Context, Result, bail, ensure};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
 use kafka_protocol::messages::DescribeQuorumResponse;
 
-use super::log_fetcher::check_error_code;
-use super::single_controller_connection::ControllerConnection;
+use super::error_code::check_error_code;
+use super::kafka_client::{DESCRIBE_QUORUM_OF_3_9, HostAndPort, KafkaClient};
+use super::leader_search::{LeaderAnswer, find_leader};
 use crate::security::ConnectionSecurity;
 use yakt_core::api::describe_quorum_request;
 use yakt_core::base::ids::{BrokerId, Endpoint, Epoch, Millis, Offset, ReplicaState, Voter};
-
-pub(crate) type HostAndPort = (String, u16);
 
 /// The quorum as its leader describes it.
 #[derive(Clone, Debug)]
@@ -35,25 +36,15 @@ pub(crate) async fn fetch_quorum_description(
     security: &ConnectionSecurity,
     servers: &[HostAndPort],
 ) -> Result<QuorumDescription> {
-    Ok(find_leader(security, servers).await?.1)
+    Ok(find_leader(security, servers.to_vec(), Duration::ZERO, ask_for_description).await?.1)
 }
 
-/// Works like `fetch_quorum_description`, with the address at which the leader has answered.
-pub(crate) async fn find_leader(
-    security: &ConnectionSecurity,
-    servers: &[HostAndPort],
-) -> Result<(HostAndPort, QuorumDescription)> {
-    let mut errors = Vec::new();
-    for server in servers {
-        let attempt = async {
-            describe_quorum(&mut ControllerConnection::open(security, server).await?).await
-        };
-        match attempt.await {
-            Ok(quorum) => return Ok((server.clone(), quorum)),
-            Err(error) => errors.push(format!("{}:{}: {error:#}", server.0, server.1)),
-        }
-    }
-    bail!("{}", errors.join("; "))
+async fn ask_for_description(
+    controller: &mut KafkaClient,
+) -> Result<LeaderAnswer<QuorumDescription>> {
+    controller.has_apache_apis().await?;
+    let description = describe_quorum(controller).await?;
+    Ok(description.map_or(LeaderAnswer::NotLeader(None), LeaderAnswer::Final))
 }
 
 /// The address of a voter's first listener.
@@ -63,18 +54,21 @@ pub(crate) fn voter_address(voter: &Voter) -> Result<HostAndPort> {
     Ok((listener.host.clone(), listener.port))
 }
 
-/// The description by this controller; an error if it is not the leader.
+/// The description by this controller; `None`: it is not the leader.
 pub(crate) async fn describe_quorum(
-    controller: &mut ControllerConnection,
-) -> Result<QuorumDescription> {
-    parse_quorum(&controller.send(&describe_quorum_request(), 2).await?)
+    controller: &mut KafkaClient,
+) -> Result<Option<QuorumDescription>> {
+    let response = controller.send(DESCRIBE_QUORUM_OF_3_9, &describe_quorum_request()).await?;
+    parse_quorum(&response)
 }
 
-fn parse_quorum(response: &DescribeQuorumResponse) -> Result<QuorumDescription> {
+fn parse_quorum(response: &DescribeQuorumResponse) -> Result<Option<QuorumDescription>> {
     check_error_code(response.error_code).context("it did not describe the quorum")?;
     let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     let partition = partition.context("its response does not contain the metadata log")?;
-    ensure!(partition.error_code == 0 && partition.leader_id.0 >= 0, "it does not lead");
+    if partition.error_code != 0 || partition.leader_id.0 < 0 {
+        return Ok(None);
+    }
     let endpoints = |id: BrokerId| {
         let node = response.nodes.iter().find(|node| node.node_id == id);
         let listeners = node.iter().flat_map(|node| &node.listeners);
@@ -104,7 +98,7 @@ fn parse_quorum(response: &DescribeQuorumResponse) -> Result<QuorumDescription> 
         last_fetch_ms: replica.last_fetch_timestamp,
         last_caught_up_ms: replica.last_caught_up_timestamp,
     });
-    Ok(QuorumDescription {
+    Ok(Some(QuorumDescription {
         high_watermark: partition.high_watermark,
         replicas: replicas.collect(),
         leader_time: now,
@@ -112,5 +106,5 @@ fn parse_quorum(response: &DescribeQuorumResponse) -> Result<QuorumDescription> 
         epoch: partition.leader_epoch,
         voters: voters.collect(),
         inactive_voters: inactive_voters.map(|voter| voter.replica_id).collect(),
-    })
+    }))
 }

@@ -19,7 +19,6 @@ use std::collections::BTreeMap;
 
 use super::ChangeSource;
 use super::quorum_controller::QueuedRequest;
-use yakt_core::api::yakt_only::YaktRequest;
 use yakt_core::base::ids::ApiKey;
 use yakt_core::base::time_and_random::Ticks;
 
@@ -99,6 +98,7 @@ impl AppendLinger {
 
     /// Returns whether the request may wait.
     fn note_arrival(&mut self, queued: &QueuedRequest, now: Ticks) -> bool {
+        // Only Kafka's clients and brokers send streams of writes.
         let ChangeSource::Kafka(api) = queued.source else { return false };
         let last_arrival = self.last_arrivals.insert(api as i16, now);
         let continues_stream = last_arrival.is_some_and(|time| now.ms_since(time) < WINDOW_MS);
@@ -116,8 +116,7 @@ impl AppendLinger {
 /// Heartbeats and the confirmations of reads pass the waiting requests, or a cluster with many brokers or one mirror would never
 /// collect any. A read need not see those requests, because none of them has a response yet.
 fn is_write(queued: &QueuedRequest) -> bool {
-    let is_read = queued.request.as_any().downcast_ref().is_some_and(YaktRequest::is_read);
-    queued.request.heartbeat().is_none() && !is_read
+    queued.request.heartbeat().is_none() && !queued.request.needs_confirmation()
 }
 
 /// Decides from the recent batches whether requests are collected.

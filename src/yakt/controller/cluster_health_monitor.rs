@@ -48,6 +48,8 @@ use yakt_core::settings::Settings;
 
 /// The tagged field of DescribeQuorum requests and responses. Kafka's own tags are small numbers.
 pub const HEALTH_TAG: i32 = 20_100;
+/// That field in the question of a client.
+const NO_REPORT: &[u8] = b"null";
 /// Version of DescribeQuorum that carries it.
 pub(crate) const DESCRIBE_QUORUM_VERSION: i16 = 2;
 /// Interval at which nodes exchange their conditions.
@@ -116,10 +118,8 @@ struct HealthState {
     /// The voters that respond to this leader although it has no report of them, and since when.
     unreported_since: BTreeMap<BrokerId, Ticks>,
     leader_searches: LeaderSearches,
-    /// The versions in the last answer of a leader, and when it came.
-    leader_versions: Option<(Ticks, ControllerVersions)>,
-    /// The histories in the last answer of a leader, and when it came.
-    leader_histories: Option<(Ticks, ControllerHistories)>,
+    /// What the last answer of a leader has said of the controllers, and when it came.
+    from_leader: Option<(Ticks, ControllerVersions, ControllerHistories)>,
     /// The result of the last exchange.
     latest_health: Option<ExchangedHealth>,
     /// The term in which this node leads, and since when.
@@ -226,6 +226,7 @@ impl HealthMonitor {
         let logins = &self.observations.broker_logins;
         logins.remove_unregistered(|id| state.image.broker(id).is_some());
         if !self.settings.authorizer_is_set && !self.settings.authenticates() {
+            // All brokers are anonymous, and none can be locked out.
             return;
         }
         let brokers = state.image.brokers().filter(|it| it.registered_at >= start);
@@ -246,10 +247,8 @@ impl HealthMonitor {
             drop(state_before);
             let finding_kinds = self.observations.findings.kinds();
             let health = self.ask_once(leader).await;
-            let note = health
-                .notes()
-                .into_iter()
-                .find(|note| note.kind == NoteKind::ControllerWithoutVote);
+            let note =
+                health.notes.iter().find(|note| note.kind == NoteKind::ControllerWithoutVote);
             let controllers_without_vote = note.map_or(0, |note| note.count);
             let is_provisional = health.is_provisional
                 || health.problem(ProblemKind::UnconfirmedControllers).is_some()
@@ -273,6 +272,7 @@ impl HealthMonitor {
                         || (quorum.leader, quorum.epoch) != (leader_id, epoch)
                         || self.observations.findings.kinds() != finding_kinds
                     {
+                        // The leader should learn of this before the interval ends.
                         return;
                     }
                 }
@@ -312,7 +312,7 @@ impl HealthMonitor {
     /// Gives the voters a moment to respond to a new leader before a client gets the health. A node that reports does not
     /// wait, because its forwarded requests share the connection.
     pub(crate) async fn wait_before_answer(&self, report: &[u8]) {
-        while report == b"null" && self.awaits_voters() {
+        while report == NO_REPORT && self.awaits_voters() {
             tokio::time::sleep(CONFIRMATION_CHECK_INTERVAL).await;
         }
     }
@@ -332,17 +332,11 @@ impl HealthMonitor {
         if !leader.is_leader_remote() {
             return self.run_evaluation(|this| this.evaluate(false)).await;
         }
-        let request = health_request(&NodeReport {
+        let kafka_request = health_request(&NodeReport {
             has_answered_fetch: !searching_brokers.is_empty(),
             searching_brokers: searching_brokers.iter().map(|id| id.0).collect(),
             ..self.local_report()
         });
-        let kafka_request = KafkaRequest {
-            api: ApiKey::DescribeQuorum,
-            version: DESCRIBE_QUORUM_VERSION,
-            body: request,
-            caller: Arc::new(Caller::internal()),
-        };
         let response = async {
             if self.evaluation_item_count() > SMALL_READ_ITEMS_MAX {
                 leader.send_to_leader_unordered(&kafka_request).await
@@ -356,9 +350,7 @@ impl HealthMonitor {
         else {
             return self.run_evaluation(|this| this.evaluate(true)).await;
         };
-        let mut state = lock(&self.state);
-        state.leader_versions = Some((self.clock.ticks(), versions));
-        state.leader_histories = Some((self.clock.ticks(), histories));
+        lock(&self.state).from_leader = Some((self.clock.ticks(), versions, histories));
         assessment
     }
 
@@ -383,7 +375,7 @@ impl HealthMonitor {
         let result = self
             .evaluation_queue
             .run_if_large(self.evaluation_item_count(), move || evaluate(&monitor));
-        result.await.expect("an evaluation does not panic")
+        result.await.expect("an evaluation catches its panics")
     }
 
     fn evaluation_item_count(&self) -> usize {
@@ -454,13 +446,13 @@ impl HealthMonitor {
             return self.reported_histories();
         }
         let recent_histories = || {
-            let histories = lock(&self.state).leader_histories.clone();
-            histories.filter(|(time, _)| self.clock.ticks().ms_since(*time) <= REPORT_AGE_MS_MAX)
+            let histories = lock(&self.state).from_leader.clone();
+            histories.filter(|(time, ..)| self.clock.ticks().ms_since(*time) <= REPORT_AGE_MS_MAX)
         };
         if recent_histories().is_none() {
             self.ask_once(leader).await;
         }
-        recent_histories().map(|(_, histories)| histories).unwrap_or_default()
+        recent_histories().map(|(.., histories)| histories).unwrap_or_default()
     }
 
     /// The history of this node, and those that the others have reported to it lately.
@@ -487,9 +479,9 @@ impl HealthMonitor {
         let now = self.clock.ticks();
         let state = lock(&self.state);
         let is_recent = |time: &Ticks| now.ms_since(*time) <= REPORT_AGE_MS_MAX;
-        let from_leader = state.leader_versions.clone().filter(|(time, _)| is_recent(time));
-        let leader_time = from_leader.as_ref().map(|(time, _)| *time);
-        let mut versions = from_leader.map(|(_, versions)| versions).unwrap_or_default();
+        let from_leader = state.from_leader.as_ref().filter(|(time, ..)| is_recent(time));
+        let leader_time = from_leader.map(|(time, ..)| *time);
+        let mut versions = from_leader.map(|(_, versions, _)| versions.clone()).unwrap_or_default();
         for (id, (time, report)) in &state.node_conditions {
             if is_recent(time) && Some(*time) >= leader_time {
                 versions.insert(*id, report.version.clone());
@@ -521,26 +513,34 @@ pub(crate) async fn wait_for_evidence(
 
 /// A DescribeQuorum request that asks for the health of the cluster, too.
 pub fn health_question() -> DescribeQuorumRequest {
-    request_with_report(None)
+    describe_quorum_request().with_unknown_tagged_field(HEALTH_TAG, NO_REPORT.into())
 }
 
-fn request_with_report(report: Option<&NodeReport>) -> DescribeQuorumRequest {
-    let mut request = describe_quorum_request();
-    let report = serde_json::to_vec(&report).expect("numbers and names are JSON");
-    request.unknown_tagged_fields.insert(HEALTH_TAG, report.into());
-    request
+/// The request of a controller with its report.
+fn health_request(report: &NodeReport) -> KafkaRequest {
+    request_of_controller(serde_json::to_vec(report).expect("numbers and names are JSON"))
 }
 
-fn health_request(report: &NodeReport) -> Bytes {
+/// The request of a controller without a report. A new leader does not wait for its voters before it answers.
+pub(crate) fn immediate_health_request() -> KafkaRequest {
+    request_of_controller(Vec::new())
+}
+
+fn request_of_controller(report: Vec<u8>) -> KafkaRequest {
+    let request = describe_quorum_request().with_unknown_tagged_field(HEALTH_TAG, report.into());
     let mut body = BytesMut::new();
-    let encode_result =
-        request_with_report(Some(report)).encode(&mut body, DESCRIBE_QUORUM_VERSION);
+    let encode_result = request.encode(&mut body, DESCRIBE_QUORUM_VERSION);
     encode_result.expect("the request has only fields of this version");
-    body.freeze()
+    KafkaRequest {
+        api: ApiKey::DescribeQuorum,
+        version: DESCRIBE_QUORUM_VERSION,
+        body: body.freeze(),
+        caller: Arc::new(Caller::internal()),
+    }
 }
 
 /// The health in the body of a DescribeQuorum response, if it has any.
-fn decode_health(mut body: Bytes) -> Option<HealthAnswer> {
+pub(crate) fn decode_health(mut body: Bytes) -> Option<HealthAnswer> {
     HealthAnswer::from_response(
         &DescribeQuorumResponse::decode(&mut body, DESCRIBE_QUORUM_VERSION).ok()?,
     )
@@ -565,8 +565,7 @@ mod tests {
         let answer = serde_json::json!({
             "node_id": 2, "is_complete": true, "problems": [problem], "moves": "m",
             "claims": [{"name": "active_leader", "state": "confirmed"}], "remedies": [],
-            "causes": {"fenced_brokers": "c"}, "typed_notes": [], "notes": ["n"],
-            "setting_note_count": 0, "is_provisional": true,
+            "causes": {"fenced_brokers": "c"}, "typed_notes": [], "is_provisional": true,
             "versions": {"2": "0.7.0 (commit 13509a21)"}, "voters": {"2": ["c2", 9093]},
         });
         assert_keeps_fields::<HealthAnswer>(&answer);

@@ -190,6 +190,7 @@ impl ControllerLoop {
                 biased;
                 event = self.quorum_events.recv() => match event {
                     Some(event) => self.step(ControllerEvent::Quorum(event)),
+                    // The quorum has stopped.
                     None => return,
                 },
                 Some(disconnected_broker) = self.broker_disconnects.recv() => {
@@ -198,6 +199,7 @@ impl ControllerLoop {
                     self.step(ControllerEvent::Disconnected(disconnected_broker));
                 }
                 count = self.broker_requests.recv_many(&mut from_brokers, REQUESTS_PER_POLL_MAX), if takes_requests => {
+                    // The last handle is gone, so the node stops.
                     if count == 0 { return }
                     add_arrived_requests(&mut self.broker_requests, &mut from_brokers).await;
                     self.process_heartbeats();
@@ -223,6 +225,7 @@ impl ControllerLoop {
                     self.decide_requests();
                 }
                 count = self.client_requests.recv_many(&mut from_clients, REQUESTS_PER_POLL_MAX), if takes_requests => {
+                    // The last handle is gone, so the node stops.
                     if count == 0 { return }
                     add_arrived_requests(&mut self.client_requests, &mut from_clients).await;
                     self.process_requests(std::mem::take(&mut from_clients));
@@ -270,6 +273,7 @@ impl ControllerLoop {
             .any(|queued_request| queued_request.request.needs_observer_positions());
         if diverged_brokers.is_empty() && !self.has_reported_divergence && !needs_observer_positions
         {
+            // No decision needs the positions, and collecting them visits every broker.
             return;
         }
         self.has_reported_divergence = !diverged_brokers.is_empty();
@@ -287,6 +291,7 @@ impl ControllerLoop {
         let now = self.clock.ticks();
         let mut requests = self.linger.admit(arrived_requests, now);
         if requests.is_empty() {
+            // All of them wait for more requests to share their batch.
             return;
         }
         requests.iter_mut().for_each(|queued_request| {
@@ -310,8 +315,10 @@ impl ControllerLoop {
         let now = self.step_time();
         self.correct_log_time(now);
         let is_time_up = || self.clock.ticks().ms_since(now.ticks) >= STEP_MS_MAX;
-        let effects = self.controller.step_requests(&mut self.undecided_requests, now, is_time_up);
+        let requests = ControllerEvent::Requests(std::mem::take(&mut self.undecided_requests));
+        let mut effects = self.controller.step_until(requests, now, &is_time_up);
         self.has_taken_long_step = is_time_up();
+        self.undecided_requests = std::mem::take(&mut effects.undecided_requests);
         self.carry_out(effects, None, now);
         self.linger.note_records(end_offset(&self.controller) - first_offset, now.ticks);
     }
@@ -375,7 +382,9 @@ impl ControllerLoop {
             mutations,
             admitted_brokers,
             policy_violations,
+            undecided_requests,
         } = effects;
+        assert!(undecided_requests.is_empty(), "only `decide_requests` limits a step");
         for proposal in proposals {
             self.operator_log.track_proposal(&proposal);
             self.raft_client.propose(proposal);

@@ -11,6 +11,7 @@ use crate::controller::quorum_controller::{
     QueuedRequest, RequestTimes, SeenHeartbeat, StepEffects,
 };
 use crate::controller::{ChangeSource, QuorumEvent};
+use yakt_core::api::BrokerRequest;
 use yakt_core::api::refused_internal_topics;
 use yakt_core::base::ids::{ApiKey, BrokerId};
 use yakt_core::base::locks::lock;
@@ -70,8 +71,10 @@ impl ControllerMetrics {
         self.metrics.queue_time.note(queued_request.arrived, started_at);
         let queue_us = started_at.0.saturating_sub(queued_request.arrived.0);
         let is_heartbeat = queued_request.request.heartbeat().is_some();
-        let registration: Option<&BrokerRegistrationRequest> =
-            queued_request.request.as_any().downcast_ref();
+        let registration = match queued_request.request.broker_request() {
+            Some(BrokerRequest::Registration(request)) => Some(request),
+            _ => None,
+        };
         let addresses = registration.zip(image).map(|(request, image)| {
             describe_addresses(request, &queued_request.caller.host, image)
         });
@@ -207,12 +210,14 @@ impl ControllerMetrics {
 
     fn record_leader_change(&mut self, leader: Option<BrokerId>) {
         if leader == self.leader {
+            // A new term with the same leader is no change for operators.
             return;
         }
         self.leader = leader;
         let now = self.clock.ticks();
         if leader.is_none() {
             self.leaderless_since.get_or_insert(now);
+            // The election ends with the next leader.
             return;
         }
         self.metrics.leaders_seen.inc();

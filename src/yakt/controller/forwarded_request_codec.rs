@@ -9,14 +9,12 @@
 //! ```
 //!
 //! A string is its length as u16 and UTF-8. The listener name is in upper case. A suffix in lower case after
-//! a blank tells how the client authenticated. This is the only place for it that older nodes can read: they
-//! see a listener that they do not have. The response is the end offset (i64) from which an image holds the
+//! a blank tells how the client authenticated. The response is the end offset (i64) from which an image holds the
 //! result, then the response body of that API and version. The body is missing where the leader would have
 //! closed the client's connection.
 //!
 //! A `YaktRequest` or an operation ([`CHANGE_KEY`]) and its response are JSON. In version 0 a controller sends it for the
-//! caller that the JSON names. In [`COMMAND_VERSION`] a command sends it, and the caller is the user of the connection. Older
-//! releases ignore the version, and accept both from controllers and principals with ClusterAction only.
+//! caller that the JSON names. In [`COMMAND_VERSION`] a command sends it, and the caller is the user of the connection.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -137,7 +135,7 @@ pub(crate) fn decode_report<O: Operation>(response: Bytes) -> anyhow::Result<(Of
 }
 
 /// Encodes a forwarded Kafka request.
-pub(super) fn encode_kafka_request(kafka_request: &KafkaRequest, cluster_id: &str) -> Bytes {
+pub(crate) fn encode_kafka_request(kafka_request: &KafkaRequest, cluster_id: &str) -> Bytes {
     let Caller { principal, host, client_id, .. } = kafka_request.caller.as_ref();
     let listener = listener_with_auth_suffix(&kafka_request.caller);
     let mut out = BytesMut::with_capacity(kafka_request.body.len().saturating_add(128));
@@ -158,8 +156,6 @@ pub(super) fn encode_kafka_request(kafka_request: &KafkaRequest, cluster_id: &st
 const AUTHENTICATED_SUFFIX: &str = " proven";
 /// Suffix if it authenticated with a delegation token.
 const TOKEN_SUFFIX: &str = " token";
-/// Suffix from an older node if the client authenticated as a controller. It gives no rights to Kafka's requests.
-const CONTROLLER_SUFFIX: &str = " controller";
 
 fn listener_with_auth_suffix(caller: &Caller) -> String {
     let suffix = match caller {
@@ -194,7 +190,6 @@ pub fn take_call(mut body: Bytes, cluster_id: &str) -> Result<KafkaRequest, Clos
     let listener = listener.ok_or(CloseReason::Peer)?;
     let token_listener = listener.strip_suffix(TOKEN_SUFFIX);
     let auth_listener = token_listener.or_else(|| listener.strip_suffix(AUTHENTICATED_SUFFIX));
-    let auth_listener = auth_listener.or_else(|| listener.strip_suffix(CONTROLLER_SUFFIX));
     let kind = CallerKind::decode(auth_listener.unwrap_or(&listener));
     let caller = Caller {
         principal: principal.ok_or(CloseReason::Peer)?.into(),
@@ -228,7 +223,7 @@ pub(super) fn decode_response(response: Bytes) -> anyhow::Result<(Offset, ApiRes
 }
 
 /// Works like `decode_response`, with the body as it was encoded.
-pub(super) fn decode_response_body(mut response: Bytes) -> anyhow::Result<(Offset, Bytes)> {
+pub(crate) fn decode_response_body(mut response: Bytes) -> anyhow::Result<(Offset, Bytes)> {
     let offset = response.try_get_i64()?;
     anyhow::ensure!(!response.is_empty(), "the leader does not answer it");
     Ok((offset, response))

@@ -154,11 +154,10 @@ impl LeaderRouter {
     /// Does the same as [`Self::write`] for changes that no Kafka request can express. The response is a
     /// [`YaktResponse`].
     pub fn change(&self, change: YaktRequest, caller: Caller) -> WriteReply {
-        let is_operation = matches!(change, YaktRequest::Moves(_) | YaktRequest::Policy(_));
-        if !is_operation && self.published.borrow().quorum.active {
+        if self.published.borrow().quorum.active {
             return self.submit_local_change(change, caller);
         }
-        let response = self.send_change(&change, &caller, is_operation, |view| match &change {
+        let response = self.send_change(&change, &caller, false, |view| match &change {
             // The leader may know a topic that this node has not applied yet.
             YaktRequest::CreatePartition(request)
                 if view.image.topic(request.topic_id).is_none() =>
@@ -195,7 +194,7 @@ impl LeaderRouter {
         let state = Arc::clone(&self.published.borrow());
         let precheck = match (state.quorum.active, self.is_leader_remote()) {
             (true, _) => Ok(()),
-            // The leader checks the ACLs, but leaders of older versions trust their followers.
+            // The leader checks the ACLs again. A refusal here takes none of its time.
             (false, true) => authorize(&view(&state, &self.settings, caller, 0)),
             (false, false) => Err(not_leader_refusal(&state)),
         };

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use super::large_reads::LargeReadQueue;
 use super::operation::{Operation, OperationRun};
-use yakt_core::api::yakt_only::YaktRequest;
 use yakt_core::api::yakt_only::required_acls::{ClusterPermissions, MIGRATE_TO_KAFKA};
 use yakt_core::base::refusal::Refusal;
 use yakt_core::rules::elections::marked_partitions::MarkedPartitions;
@@ -35,7 +34,7 @@ impl Operation for FindMarkedPartitions {
 
     async fn preview(run: &OperationRun<Self>) -> Result<(MarkedPartitions, ()), Refusal> {
         // The report must know the marks that were just decided.
-        run.submit(YaktRequest::Nothing).await?;
+        run.confirm_leader().await?;
         Ok((run.read(&REPORT_QUEUE, |_, view| MarkedPartitions::of(view.image)).await?, ()))
     }
 

@@ -20,7 +20,7 @@ use super::read_context::view;
 use super::{BackgroundTask, BoxedFuture, ChangeSource};
 use crate::feed::PublishedState;
 use yakt_core::api::yakt_only::required_acls::ClusterPermissions;
-use yakt_core::api::yakt_only::{MovesAction, MovesRequest, YaktRequest};
+use yakt_core::api::yakt_only::{MovesAction, MovesRequest};
 use yakt_core::base::ids::{BrokerId, Epoch, Millis, listed};
 use yakt_core::base::locks::lock;
 use yakt_core::base::refusal::{self, Refusal};
@@ -185,6 +185,7 @@ impl MoveService {
         let requested_dirs = {
             let cached_paths = lock(&self.failed_dir_paths);
             if cached_paths.requested_dirs.is_empty() || cached_paths.paths.is_some() {
+                // No directory has failed, or its path is known already.
                 return;
             }
             cached_paths.requested_dirs.clone()
@@ -207,12 +208,14 @@ impl MoveService {
     ) -> Result<(), Refusal> {
         let state = leader_state(controller)?;
         if state.image.reassigning().next().is_none() {
+            // Only a reassignment can have a deferred removal.
             return Ok(());
         }
         let doubts = controller.broker_doubts().await?;
         let find = move || DeferredRemovals::find(&state.image, |id| doubts.contains_key(&id));
         let removals = self.planning_queue.run(find).await?;
         if removals.is_empty() {
+            // Each reassignment still waits for a broker.
             return Ok(());
         }
         controller.decide(move |ctx| removals.decide(ctx)).await
@@ -233,6 +236,7 @@ impl MoveService {
             .is_some_and(|report| report.state == MoveState::Idle && report.notes.is_empty())
             && guard.1.is_idle(&published_state.image)
         {
+            // No operation is requested, and the report says so already.
             return Ok(());
         }
         let sizes = self.replica_sizes_if_needed(&intent, &published_state.image, false).await;
@@ -293,6 +297,7 @@ impl MoveService {
     fn publish_report(&self, epoch: Epoch, report: Arc<MovesReport>) {
         let previous_report = lock(&self.last_report).replace((epoch, Arc::clone(&report)));
         if previous_report.map_or(MoveState::Idle, |(_, report)| report.state) == report.state {
+            // The log has this state already.
             return;
         }
         let reason = report.reasons.first().map_or("", String::as_str);
@@ -421,7 +426,8 @@ impl Operation for MovesRequest {
             && matches!(request.action, MovesAction::ChangeReplicationFactor { .. })
         {
             // A refusal by min.insync.replicas or a topic policy comes first, and only a decision knows the policies.
-            run.submit(YaktRequest::Moves(Self { is_dry_run: true, ..request.clone() })).await?;
+            run.decide(|request, ctx| Self { is_dry_run: true, ..request.clone() }.decide(ctx))
+                .await??;
         }
         Ok((MovesOutcome { report, refusal }, Some((guard, (epoch, trial_scheduler)))))
     }
@@ -441,7 +447,7 @@ impl Operation for MovesRequest {
         plan: Self::Plan,
     ) -> Result<MovesOutcome, Refusal> {
         let (mut guard, scheduler) = plan.ok_or_else(refusal::internal)?;
-        run.submit(YaktRequest::Moves(Self::clone(&run.operation))).await?;
+        run.decide(Self::decide).await??;
         // The plan of the response is the one that is carried out.
         *guard = scheduler;
         run.router.moves.publish_report(guard.0, Arc::new(report.clone()));

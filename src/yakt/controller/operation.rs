@@ -138,6 +138,10 @@ async fn run_operation<O: Operation>(
         let state = leader_state(&router.local_controller())?;
         let permissions = run.operation.permissions();
         check_cluster_permissions(&view(&state, &router.settings, &run.caller, 0), permissions)?;
+        // HTTP confirms its reads before it sends them.
+        if source == ChangeSource::Command {
+            run.confirm_leader().await?;
+        }
         let (preview, plan) = O::preview(&run).await?;
         if !run.operation.writes() || O::obstacle(&preview).is_some() {
             return Ok((preview, 0));
@@ -183,9 +187,11 @@ impl<O: Operation> OperationRun<O> {
         result
     }
 
-    /// Submits a request for the decision of a [`YaktRequest`].
-    pub(super) async fn submit(&self, request: YaktRequest) -> Result<YaktResponse, Refusal> {
-        YaktResponse::of(Ok(Box::new(self.decide(move |_, ctx| request.decide(ctx)).await?)))
+    /// Returns when the published state has all earlier decisions, and a majority has confirmed that this node still leads.
+    pub(super) async fn confirm_leader(&self) -> Result<(), Refusal> {
+        let (request, caller) = (Box::new(YaktRequest::Nothing), Arc::clone(&self.caller));
+        let reply = self.router.mailbox.submit(request, caller, self.source, 0).await;
+        YaktResponse::of(reply.map_err(|_| refusal::outcome_unknown())?.result).map(drop)
     }
 
     /// Waits until each running broker has reported its file or failed to, but not beyond the deadline.
@@ -247,6 +253,10 @@ impl AnyWriteRequest for OperationStep {
     }
     fn refuse(&self, refusal: &Refusal) -> Box<dyn AnyResponse> {
         Box::new(YaktResponse::refused(refusal))
+    }
+    /// An operation that needs a confirmation calls [`OperationRun::confirm_leader`].
+    fn needs_confirmation(&self) -> bool {
+        false
     }
 }
 

@@ -191,6 +191,7 @@ impl OperatorLog {
     pub(super) fn log_if_committed(&mut self, ticket: u64, outcome: ProposalOutcome, now: Ticks) {
         let Some(line) = self.take_line(ticket).filter(|_| outcome == ProposalOutcome::Applied)
         else {
+            // The batch has no requested change, or has changed nothing.
             return;
         };
         match self

@@ -6,8 +6,8 @@ use tokio::time::Instant;
 
 use super::large_reads::LargeReadQueue;
 use super::operation::{BROKERS_WAIT_MAX, Operation, OperationRun};
+use yakt_core::api::yakt_only::PolicyRequest;
 use yakt_core::api::yakt_only::required_acls::ClusterPermissions;
-use yakt_core::api::yakt_only::{PolicyRequest, YaktRequest};
 use yakt_core::base::refusal::Refusal;
 use yakt_core::rules::policy::report::PolicyReport;
 
@@ -39,7 +39,7 @@ impl Operation for PolicyRequest {
         // Rules judge the defaults of the brokers, also in a dry run before the first rule is stored.
         run.wait_for_broker_files(Instant::now() + BROKERS_WAIT_MAX).await;
         // The report must know the topics that were just created.
-        run.submit(YaktRequest::Nothing).await?;
+        run.confirm_leader().await?;
         let report = run.read(&REPORT_QUEUE, move |request, view| request.preview(view, &listing));
         Ok((report.await??, ()))
     }
@@ -49,6 +49,6 @@ impl Operation for PolicyRequest {
         preview: PolicyReport,
         (): (),
     ) -> Result<PolicyReport, Refusal> {
-        run.submit(YaktRequest::Policy(Self::clone(&run.operation))).await.map(|_| preview)
+        run.decide(Self::decide).await.map(|()| preview)
     }
 }

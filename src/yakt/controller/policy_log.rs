@@ -26,6 +26,7 @@ impl PolicyLog {
     ) {
         metrics.add_policy_violations(&violations.rule, violations.mode.name(), violations.count);
         let rule = Arc::clone(&violations.rule);
+        // A rule is logged only at intervals, and the next line counts these violations.
         let Some(omitted) = self.0.add_events(rule, violations.count, now) else { return };
         let principal = origin.principal.escape_debug();
         let client_id = origin.client_id.escape_debug();

@@ -45,6 +45,7 @@ pub use self::events_and_effects::{
     StepTime,
 };
 use self::multi_batch_operations::{MultiBatchOperations, SLICES_IN_FLIGHT_MAX};
+use self::requests::AWAITING_REQUESTS_MAX;
 use self::resync::Resync;
 use crate::controller::batch_accumulator::BatchAccumulator;
 use crate::controller::refusal_log::RefusalLog;
@@ -130,12 +131,22 @@ struct LeaderState {
 impl QuorumController {
     /// Handles one event and returns its effects.
     pub fn step(&mut self, event: ControllerEvent, now: StepTime) -> StepEffects {
+        self.step_until(event, now, &|| false)
+    }
+
+    /// Works like `step`, but a leader decides no further request once `is_time_up`. It decides at least one.
+    pub fn step_until(
+        &mut self,
+        event: ControllerEvent,
+        now: StepTime,
+        is_time_up: &dyn Fn() -> bool,
+    ) -> StepEffects {
         let mut effects = StepEffects::default();
         self.extend_sessions_after_pause(now);
         self.update_leadership(&event, now, &mut effects);
         if let Some(leader) = &mut self.leader {
             ActiveController { leader, node: &mut self.node, effects: &mut effects, now }
-                .step(event);
+                .step(event, is_time_up);
         } else if let ControllerEvent::Requests(requests) = event {
             for queued_request in requests {
                 effects.refuse_request(
@@ -147,35 +158,11 @@ impl QuorumController {
         effects
     }
 
-    /// Works like a step with [`ControllerEvent::Requests`], but a leader ends it after the first request at which `is_time_up`.
-    /// The others stay in `requests`.
-    pub(super) fn step_requests(
-        &mut self,
-        requests: &mut VecDeque<QueuedRequest>,
-        now: StepTime,
-        is_time_up: impl Fn() -> bool,
-    ) -> StepEffects {
-        self.extend_sessions_after_pause(now);
-        let Some(leader) = &mut self.leader else {
-            return self.step(ControllerEvent::Requests(requests.drain(..).collect()), now);
-        };
-        let mut effects = StepEffects::default();
-        let mut active =
-            ActiveController { leader, node: &mut self.node, effects: &mut effects, now };
-        while let Some(queued_request) = requests.pop_front() {
-            active.on_request(queued_request);
-            if is_time_up() {
-                break;
-            }
-        }
-        active.end_step();
-        effects
-    }
-
     /// Extends all broker sessions if the controller was paused (a stopped process, a starved machine, a long
     /// step), because it could not receive heartbeats meanwhile. [`QuorumController::wake_at`] ensures that a
     /// leader with sessions never goes that long between two steps otherwise.
     fn extend_sessions_after_pause(&mut self, now: StepTime) {
+        // Only a leader has sessions.
         let Some(leader) = &mut self.leader else { return };
         let timeout_ms = self.node.settings.broker_session_timeout_ms;
         let pause_ms = now.ticks.ms_since(leader.last_step_at);
@@ -294,10 +281,16 @@ impl QuorumController {
 
 impl ActiveController<'_> {
     /// Handles the event, and proposes the batch of this step.
-    fn step(mut self, event: ControllerEvent) {
+    fn step(mut self, event: ControllerEvent, is_time_up: &dyn Fn() -> bool) {
         match event {
-            ControllerEvent::Requests(requests) => {
-                requests.into_iter().for_each(|queued_request| self.on_request(queued_request))
+            ControllerEvent::Requests(mut requests) => {
+                while let Some(queued_request) = requests.pop_front() {
+                    self.on_request(queued_request);
+                    if is_time_up() {
+                        break;
+                    }
+                }
+                self.effects.undecided_requests = requests;
             }
             ControllerEvent::Heartbeats(heartbeats) => {
                 for SeenHeartbeat { broker, epoch, at: heartbeat_time } in heartbeats {
@@ -316,20 +309,43 @@ impl ActiveController<'_> {
             ControllerEvent::Quorum(event) => self.on_quorum_event(event),
             ControllerEvent::Tick => self.on_tick(),
         }
-        self.end_step();
-    }
-
-    fn end_step(mut self) {
         self.elect_after_unfencing();
         self.leader.soft_state.unclean_checks.next_at = self.leader.schedule.next_unclean_check();
         self.submit_batch();
+        self.assert_invariants();
+    }
+
+    /// What holds between two steps, whatever their events were. A leader that violates it could answer a request that is
+    /// not committed, or never answer it.
+    fn assert_invariants(&self) {
+        let LeaderState { batch, deferred_responses, operations, soft_state, .. } = &*self.leader;
+        assert!(batch.is_none(), "a step proposes all that it has applied to `ahead`");
+        if let Some((oldest, newest)) = deferred_responses.front().zip(deferred_responses.back()) {
+            // Outcomes find their responses by subtracting tickets.
+            assert_eq!(newest.proposal_id + 1, self.node.next_proposal_id);
+            assert_eq!(
+                newest.proposal_id - oldest.proposal_id + 1,
+                deferred_responses.len() as u64
+            );
+            assert!(!oldest.has_outcome, "the responses of a finished proposal are sent");
+            // A response without records waits for the newest proposal, so that one must hold all that it has seen.
+            assert!(
+                self.leader.is_resyncing()
+                    || newest.end_offset == self.leader.ahead_image.end_offset()
+            );
+        }
+        assert!(self.leader.requests_awaiting_logs.len() <= AWAITING_REQUESTS_MAX);
+        // This one visits every operation.
+        debug_assert!(
+            operations.brokers().all(|broker| soft_state.is_busy(broker)),
+            "the requests of a broker wait for its operation"
+        );
     }
 
     fn on_quorum_event(&mut self, event: QuorumEvent) {
         match event {
             QuorumEvent::Leading { .. } => self.begin_term(),
-            // It has ended the leadership, so it does not arrive here.
-            QuorumEvent::Following { .. } => {}
+            QuorumEvent::Following { .. } => unreachable!("it ends the leadership"),
             QuorumEvent::Outcome { ticket, outcome } => self.on_proposal_outcome(ticket, outcome),
             QuorumEvent::Barrier { epoch, image } => self.on_barrier(epoch, image),
             QuorumEvent::OutOfContact { epoch } => self.on_majority_unreachable(epoch),
@@ -394,9 +410,8 @@ impl LeaderState {
 
     /// Marks the newest proposal as a slice.
     fn mark_proposal_as_slice(&mut self) {
-        if let Some(deferred_responses) = self.deferred_responses.back_mut() {
-            deferred_responses.has_operation_slice = true;
-        }
+        let newest = self.deferred_responses.back_mut();
+        newest.expect("the records of the slice were just proposed").has_operation_slice = true;
     }
 
     /// Removes and returns all requests that wait for a proposal or a multi-batch operation.

@@ -50,9 +50,11 @@ impl<Who: Ord> RefusalLog<Who> {
         let key = (sender, api);
         let is_known = self.0.contains_key(&key);
         if !is_known && self.0.len() >= ENTRIES_MAX {
+            // Senders choose their ids, so further ones could fill the log.
             return None;
         }
         if self.0.insert(key, refusal.code) == Some(refusal.code) {
+            // A sender repeats its request until the cause ends.
             return None;
         }
         let api = ApiKey::try_from(api).map_or_else(|()| api.to_string(), |api| format!("{api:?}"));

@@ -21,6 +21,7 @@ impl DeletableFile {
         let file = self.0.take()?;
         let metadata = file.metadata().ok()?;
         if metadata.nlink() > 0 || metadata.len() < BACKGROUND_CLOSE_BYTES_MIN {
+            // Only the last close of a large deleted file takes long, because it frees the blocks.
             return None;
         }
         // If no thread can be started, the file is closed here.

@@ -56,9 +56,11 @@ impl Observers {
         (now, now_ms): (Ticks, Millis),
     ) {
         let Some(mut term) = self.lock_term(epoch) else {
+            // The Fetch was answered in an earlier term, whose positions are gone.
             return;
         };
         let Some(observer) = term.observer(replica, now) else {
+            // Consumers are not listed, nor are observers beyond the limit.
             return;
         };
         let previous_fetch_time = observer.last_fetch_time;
@@ -100,6 +102,7 @@ impl Observers {
         (now, now_ms): (Ticks, Millis),
     ) -> Vec<ReplicaState> {
         let Some(mut term) = self.lock_term(epoch) else {
+            // A later term has begun.
             return Vec::new();
         };
         term.remove_expired(now);

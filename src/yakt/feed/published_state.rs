@@ -73,6 +73,7 @@ impl PublishedState {
     pub(crate) fn show_transferred_leader(&mut self) {
         let Some(last_leader) = self.image.features().handed_over_by() else {
             self.successor = None;
+            // The quorum is still this one, or a recovery has taken it back.
             return;
         };
         let quorum = &mut self.quorum;

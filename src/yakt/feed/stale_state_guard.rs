@@ -59,6 +59,7 @@ pub(super) fn has_missed_restoration(image: &Image, broker: BrokerId, offset: Of
     let deleted_topics: BTreeSet<_> = deleted_topics.collect();
     let has_all_tombstones = image.complete_since() <= after_offset;
     if has_all_tombstones && deleted_topics.is_empty() {
+        // No topic was deleted since, so none can have been restored.
         return false;
     }
     image.changed_since(after_offset, ObjectKinds::TOPIC).any(|change| match change.what {

@@ -15,7 +15,7 @@ use miniz_oxide::deflate::compress_to_vec_zlib;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::response::HttpError;
-use super::{HttpContext, console_script};
+use super::{NodeContext, console_script};
 
 const HTML: &str = "text/html; charset=utf-8";
 const STYLE: &str = "text/css; charset=utf-8";
@@ -138,7 +138,7 @@ static FILES: LazyLock<Vec<ServedFile>> = LazyLock::new(|| {
 
 /// `GET /`.
 pub(super) async fn get_console_page(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     headers: HeaderMap,
 ) -> Response {
     serve_file(&context, PAGE, None, &headers)
@@ -146,7 +146,7 @@ pub(super) async fn get_console_page(
 
 /// `GET /console/…`.
 pub(super) async fn get_console_asset(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Path(name): Path<String>,
     RawQuery(hash): RawQuery,
     headers: HeaderMap,
@@ -155,7 +155,7 @@ pub(super) async fn get_console_asset(
 }
 
 fn serve_file(
-    context: &HttpContext,
+    context: &NodeContext,
     name: &str,
     hash: Option<&str>,
     headers: &HeaderMap,

@@ -24,7 +24,7 @@ use crate::feed::delayed_fetch::FetchServer;
 use crate::feed::snapshot_file::SnapshotId;
 use yakt_core::api::yakt_only::required_acls::{ClusterPermissions, check_cluster_permissions};
 use yakt_core::api::yakt_only::{DryRunRequest, DryRunResult, YaktRequest, YaktResponse};
-use yakt_core::api::{WriteRequest, describe_quorum_request, erase};
+use yakt_core::api::{AnyWriteRequest, WriteRequest, describe_quorum_request, erase};
 use yakt_core::base::ids::{ApiKey, BrokerId, Millis, Offset, ReplicaState, Uuid, VotingStatus};
 use yakt_core::base::locks::lock;
 use yakt_core::base::metrics::Metrics;
@@ -43,7 +43,7 @@ const DESCRIBE_QUORUM_VERSION: i16 = 2;
 
 /// What the HTTP handlers use.
 #[derive(Clone)]
-pub struct HttpContext {
+pub struct NodeContext {
     /// The state that reads are answered from.
     pub published: watch::Receiver<Arc<PublishedState>>,
     /// The server of the metadata log, which knows the positions of the observers.
@@ -102,7 +102,7 @@ pub trait SnapshotMaker: Send + Sync {
     fn make(&self) -> BoxedFuture<Result<SnapshotId, Refusal>>;
 }
 
-impl HttpContext {
+impl NodeContext {
     /// The published state as it is now.
     pub(super) fn current_state(&self) -> Arc<PublishedState> {
         self.published.borrow().clone()
@@ -161,7 +161,7 @@ impl HttpContext {
         change: YaktRequest,
         caller: Caller,
     ) -> Result<(YaktResponse, Arc<PublishedState>), WriteError> {
-        self.check_observer(!change.is_read())?;
+        self.check_observer(!change.needs_confirmation())?;
         let result = tokio::time::timeout(WRITE_TIMEOUT, self.leader.change(change, caller)).await;
         let reply = result.ok().flatten().ok_or_else(refusal::outcome_unknown)?;
         Ok((YaktResponse::of(reply.result)?, self.state_with(reply.offset)?))
@@ -295,15 +295,7 @@ impl HttpContext {
 
     /// Waits like [`Self::catch_up_with_leader`], but also fails if the leader blocks a diverged broker.
     pub(super) async fn check_ready(&self) -> Result<(), HttpError> {
-        match self.submit_write(YaktRequest::Ready, Caller::internal()).await {
-            // A leader of an older version does not know this request.
-            Err(WriteError::Refused(refusal))
-                if refusal.code == ResponseError::UnsupportedVersion =>
-            {
-                self.catch_up_with_leader().await
-            }
-            result => to_http_result(result.map(drop)),
-        }
+        to_http_result(self.submit_write(YaktRequest::Ready, Caller::internal()).await.map(drop))
     }
 
     /// The first state from now on that includes everything below this end offset. `None`: the time is over,

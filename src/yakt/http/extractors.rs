@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout_at};
 use super::connections::{BODY_BYTES_MAX, BODY_TIMEOUT};
 use super::response::HttpError;
 use super::unsupported_query_params::is_dry_run;
-use yakt_core::base::text::normalization::{self, DecodedText};
+use yakt_core::base::text::normalization;
 
 /// The slowest transfer of a request body that counts as progress.
 const BODY_BYTES_PER_SECOND_MIN: usize = 4 * 1024;
@@ -113,9 +113,22 @@ async fn read_body_within(
 
 /// Parses a body in UTF-8 or UTF-16, because editors and shells write either.
 fn parse_json(body: &[u8]) -> Result<Value, String> {
-    let text = normalization::decode(body).and_then(DecodedText::into_valid);
-    serde_json::from_str(&text.map_err(|error| error.to_string())?)
-        .map_err(|error| error.to_string())
+    let text = normalization::decode(body).map_err(|error| error.to_string())?;
+    let mut value = serde_json::from_str(&text).map_err(|error| error.to_string())?;
+    make_numbers_whole(&mut value);
+    Ok(value)
+}
+
+/// Replaces `12.0` by 12 everywhere. The parser has limited the depth.
+fn make_numbers_whole(value: &mut Value) {
+    match value {
+        Value::Number(number) if number.is_f64() => {
+            number.as_f64().and_then(exact_integer).into_iter().for_each(|it| *number = it.into());
+        }
+        Value::Array(items) => items.iter_mut().for_each(make_numbers_whole),
+        Value::Object(fields) => fields.values_mut().for_each(make_numbers_whole),
+        _ => {}
+    }
 }
 
 /// The fields of a JSON object, with lenient conversions.
@@ -223,7 +236,7 @@ pub(super) fn require_field<T>(name: &str, value: Option<T>) -> Result<T, HttpEr
 
 fn parse_integer<N: TryFrom<i64>>(name: &str, value: &Value) -> Result<N, HttpError> {
     let number = match value {
-        Value::Number(number) => number.as_i64().or_else(|| exact_integer(number.as_f64()?)),
+        Value::Number(number) => number.as_i64(),
         Value::String(value) => {
             let digits = normalization::trim(value);
             digits.parse().ok().or_else(|| exact_integer(digits.parse().ok()?))
@@ -311,11 +324,20 @@ mod tests {
     #[test]
     fn binary_body_is_rejected() {
         assert_eq!(parse_json(b"{\"name\": \"B\xfcro\"}").unwrap_err(), "it is not in UTF-8");
-        assert!(parse_json(b"{}\0").unwrap_err().contains("no plain text"));
+        assert!(parse_json(b"{}\0").unwrap_err().contains("trailing characters"));
+    }
+
+    #[test]
+    fn whole_numbers_lose_their_fraction_at_any_depth() {
+        let value = parse_json(br#"{"a": [{"b": 12.0}, 8.64e7, -1.0], "c": 0.5, "d": 1e300}"#);
+        assert_eq!(
+            value.unwrap().to_string(),
+            r#"{"a":[{"b":12},86400000,-1],"c":0.5,"d":1e+300}"#
+        );
     }
 
     fn parse_fields(text: &str) -> LenientFields {
-        let Ok(Value::Object(fields)) = serde_json::from_str(text) else { panic!("{text}") };
+        let Ok(Value::Object(fields)) = parse_json(text.as_bytes()) else { panic!("{text}") };
         LenientFields(fields)
     }
 

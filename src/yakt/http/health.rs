@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::HttpContext;
+use super::NodeContext;
 use super::response::{HttpError, JsonReply};
 use yakt_core::base::locks::lock;
 use yakt_core::base::refusal;
@@ -26,7 +26,7 @@ pub(super) struct Health {
 }
 
 /// `GET /healthz`: the process lives and answers.
-pub(super) async fn get_healthz(State(context): State<Arc<HttpContext>>) -> JsonReply<Health> {
+pub(super) async fn get_healthz(State(context): State<Arc<NodeContext>>) -> JsonReply<Health> {
     JsonReply::at_image_end(
         &context.current_state().image,
         Health { status: "ok", problems: Vec::new() },
@@ -37,7 +37,7 @@ pub(super) async fn get_healthz(State(context): State<Arc<HttpContext>>) -> Json
 /// No sync of its log may hang. A configured voter must be one. The leader must not block any diverged broker, and no other member
 /// may have a diverged log.
 pub(super) async fn get_readyz(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
 ) -> Result<JsonReply<Health>, HttpError> {
     check_readiness(&context).await?;
     let problems = context.health.latest_health_async().await.problems;
@@ -49,16 +49,16 @@ pub(super) async fn get_readyz(
 }
 
 /// Whether `GET /readyz` would succeed.
-pub(crate) async fn is_ready(context: &HttpContext) -> bool {
+pub(crate) async fn is_ready(context: &NodeContext) -> bool {
     check_readiness(context).await.is_ok()
 }
 
 /// Why `GET /readyz` would fail, as a sentence.
-pub(crate) async fn unready_reason(context: &HttpContext) -> Option<String> {
+pub(crate) async fn unready_reason(context: &NodeContext) -> Option<String> {
     check_readiness(context).await.err().map(|error| error.to_string())
 }
 
-async fn check_readiness(context: &HttpContext) -> Result<(), HttpError> {
+async fn check_readiness(context: &NodeContext) -> Result<(), HttpError> {
     let unready = |text: String| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, text);
     let state = context.current_state();
     let (quorum, observed) = (&state.quorum, &context.health.observations().quorum);

@@ -30,7 +30,7 @@ use axum::http::header;
 use axum::response::IntoResponse;
 use heck::ToLowerCamelCase;
 
-use super::HttpContext;
+use super::NodeContext;
 use super::auth::authorization::HttpCaller;
 use super::legacy::endpoints::quorum_role;
 use crate::feed::PublishedState;
@@ -51,7 +51,7 @@ const RATE_WINDOW_MS: i64 = 1000;
 
 /// `GET /metrics`.
 pub(super) async fn get_metrics(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(rates): Extension<Arc<Rates>>,
     Extension(client): Extension<Arc<HttpCaller>>,
 ) -> impl IntoResponse {
@@ -91,7 +91,7 @@ pub(super) async fn get_metrics(
 /// `kafka.controller:type=KafkaController` and `ControllerStats`.
 fn add_controller_metrics(
     page: &mut MetricsPage,
-    context: &HttpContext,
+    context: &NodeContext,
     published_state: &PublishedState,
 ) {
     let image = &published_state.image;
@@ -141,7 +141,7 @@ fn add_controller_metrics(
 /// The metrics of `KafkaController` for each broker. Only the leader knows the times of the last heartbeats.
 fn add_broker_metrics(
     page: &mut MetricsPage,
-    context: &HttpContext,
+    context: &NodeContext,
     published_state: &PublishedState,
 ) {
     let image = &published_state.image;
@@ -192,7 +192,7 @@ fn add_event_manager_metrics(page: &mut MetricsPage, metrics: &Metrics, rates: R
 /// `kafka.server:type=raft-metrics` and `raft-channel-metrics`.
 fn add_raft_metrics(
     page: &mut MetricsPage,
-    context: &HttpContext,
+    context: &NodeContext,
     published_state: &PublishedState,
     rates: Rate,
 ) {
@@ -253,7 +253,7 @@ fn add_raft_metrics(
 /// `kafka.server:type=MetadataLoader`, `SnapshotEmitter`, `node-metrics`, `ControllerServer`.
 fn add_loader_and_snapshot_metrics(
     page: &mut MetricsPage,
-    context: &HttpContext,
+    context: &NodeContext,
     published_state: &PublishedState,
 ) {
     let image = &published_state.image;
@@ -304,7 +304,7 @@ fn add_loader_and_snapshot_metrics(
 }
 
 /// Size of the newest snapshot, and how many milliseconds ago it was finished; zeros before the first.
-fn snapshot_size_and_age(context: &HttpContext, published_state: &PublishedState) -> (f64, f64) {
+fn snapshot_size_and_age(context: &NodeContext, published_state: &PublishedState) -> (f64, f64) {
     let Some(snapshot) = published_state.snapshots.last() else {
         return (0.0, 0.0);
     };
@@ -333,7 +333,7 @@ fn disk_io_bytes() -> Option<(f64, f64)> {
 }
 
 /// `kafka.network:type=RequestMetrics`, for the APIs that were used, and `RequestChannel`.
-fn add_request_metrics(page: &mut MetricsPage, context: &HttpContext) {
+fn add_request_metrics(page: &mut MetricsPage, context: &NodeContext) {
     let queue_size = single_series(context.mailbox.waiting() as f64);
     page.add_gauge("network", "RequestChannel", "RequestQueueSize", queue_size);
     let metrics = &context.metrics;
@@ -358,7 +358,7 @@ fn add_request_metrics(page: &mut MetricsPage, context: &HttpContext) {
 }
 
 /// `kafka.server:type=ControllerMutation`, on the leader.
-fn add_mutation_metrics(page: &mut MetricsPage, context: &HttpContext) {
+fn add_mutation_metrics(page: &mut MetricsPage, context: &NodeContext) {
     let balances = context.mailbox.mutations();
     let mut gauge = |name: &str, help: &str, value: fn(&QuotaBalance) -> f64| {
         let series = balances.iter().map(|balance| {
@@ -378,7 +378,7 @@ fn add_mutation_metrics(page: &mut MetricsPage, context: &HttpContext) {
 }
 
 /// YAKt's own metrics.
-fn add_yakt_metrics(page: &mut MetricsPage, context: &HttpContext) {
+fn add_yakt_metrics(page: &mut MetricsPage, context: &NodeContext) {
     let metrics = &context.metrics;
     let open_connections = single_series(metrics.connections.get() as f64);
     page.add_metric(
@@ -463,7 +463,7 @@ fn add_yakt_metrics(page: &mut MetricsPage, context: &HttpContext) {
 /// The state of the cluster in a few values.
 fn write_cluster_metrics(
     page: &mut MetricsPage,
-    context: &HttpContext,
+    context: &NodeContext,
     published_state: &PublishedState,
     health: &health::HealthAssessment,
 ) {
@@ -567,7 +567,7 @@ impl Default for Rate {
 impl Rates {
     fn rates_since_last_sample(
         &self,
-        context: &HttpContext,
+        context: &NodeContext,
         published_state: &PublishedState,
     ) -> Rate {
         let sample = CounterSample {

@@ -22,7 +22,7 @@ use super::read_confirmation::{self, ReadRule};
 use super::response::json_response;
 use super::unsupported_query_params::QueryCheck;
 use super::v1::deltas::delta_json;
-use super::{HttpContext, MethodRouter, query_warnings};
+use super::{MethodRouter, NodeContext, query_warnings};
 
 use schemas::{Components, relax_union_schemas};
 
@@ -36,7 +36,7 @@ const TAGS: [(&str, &str); 3] = [
 /// A route: its paths, its handler and its documentation.
 pub(super) struct Route {
     pub(super) paths: Vec<&'static str>,
-    pub(super) handler: MethodRouter<Arc<HttpContext>>,
+    pub(super) handler: MethodRouter<Arc<NodeContext>>,
     pub(super) access: RouteAccess,
     pub(super) method: &'static str,
     /// `None`: reads are confirmed, and writes are not.
@@ -91,7 +91,7 @@ impl Route {
         method: &'static str,
         path: &'static str,
         access: RouteAccess,
-        handler: MethodRouter<Arc<HttpContext>>,
+        handler: MethodRouter<Arc<NodeContext>>,
     ) -> Self {
         Self {
             paths: vec![path],
@@ -113,28 +113,28 @@ impl Route {
     pub(super) fn get(
         path: &'static str,
         access: RouteAccess,
-        handler: MethodRouter<Arc<HttpContext>>,
+        handler: MethodRouter<Arc<NodeContext>>,
     ) -> Self {
         Self::new("get", path, access, handler)
     }
     pub(super) fn post(
         path: &'static str,
         access: RouteAccess,
-        handler: MethodRouter<Arc<HttpContext>>,
+        handler: MethodRouter<Arc<NodeContext>>,
     ) -> Self {
         Self::new("post", path, access, handler)
     }
     pub(super) fn put(
         path: &'static str,
         access: RouteAccess,
-        handler: MethodRouter<Arc<HttpContext>>,
+        handler: MethodRouter<Arc<NodeContext>>,
     ) -> Self {
         Self::new("put", path, access, handler)
     }
     pub(super) fn delete(
         path: &'static str,
         access: RouteAccess,
-        handler: MethodRouter<Arc<HttpContext>>,
+        handler: MethodRouter<Arc<NodeContext>>,
     ) -> Self {
         Self::new("delete", path, access, handler)
     }

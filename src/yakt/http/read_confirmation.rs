@@ -11,7 +11,7 @@ use futures::FutureExt;
 use futures::future::Shared;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::HttpContext;
+use super::NodeContext;
 use super::query_parameters::parameters_of;
 use super::response::HttpError;
 use crate::controller::BoxedFuture;
@@ -72,7 +72,7 @@ impl ReadConfirmations {
     /// Waits for a confirmation if the request needs one, and marks the request.
     pub(super) async fn confirm_request<B>(
         &self,
-        context: &Arc<HttpContext>,
+        context: &Arc<NodeContext>,
         rule: ReadRule,
         request: &mut Request<B>,
     ) -> Result<(), HttpError> {
@@ -99,7 +99,7 @@ impl ReadConfirmations {
         Ok(())
     }
 
-    fn join_next(&self, context: &Arc<HttpContext>) -> Confirmation {
+    fn join_next(&self, context: &Arc<NodeContext>) -> Confirmation {
         let begin = || {
             // `next` holds this future. With a strong reference back, a node that stops meanwhile would never close its log.
             let next = Arc::downgrade(&self.next);
@@ -139,14 +139,14 @@ fn copy_head<B>(request: &mut Request<B>) {
     }
 }
 
-fn needs_confirmation<B>(context: &HttpContext, rule: ReadRule, request: &Request<B>) -> bool {
+fn needs_confirmation<B>(context: &NodeContext, rule: ReadRule, request: &Request<B>) -> bool {
     let is_history =
         || rule == ReadRule::History || parameters_of(request.uri()).any(|(name, _)| name == "at");
     rule != ReadRule::Unconfirmed
         && !(context.current_state().quorum.observes_apache() && is_history())
 }
 
-async fn catch_up(context: &HttpContext) -> Result<(), String> {
+async fn catch_up(context: &NodeContext) -> Result<(), String> {
     context.check_image().map_err(HttpError::into_message)?;
     let started_at = Instant::now();
     loop {

@@ -14,7 +14,7 @@ use serde::Serialize;
 use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
-use super::HttpContext;
+use super::NodeContext;
 use crate::client::broker_client::BrokerConnector;
 use crate::client::log_dirs::{LogDirsResult, query_log_dirs};
 use yakt_core::base::ids::{BrokerId, Millis, PartitionIndex, TopicId};
@@ -209,7 +209,7 @@ pub(crate) struct SizeCache {
 }
 
 impl SizeCache {
-    pub(super) fn new(context: &HttpContext) -> Self {
+    pub(super) fn new(context: &NodeContext) -> Self {
         let connector = context
             .broker_connector
             .clone()

@@ -24,7 +24,7 @@ use crate::client::broker_client::BrokerConnector;
 use crate::client::broker_requests::{send_checked, try_fetch};
 use crate::client::kafka_client::KafkaClient;
 use crate::client::login_backoff::RefusedOwnLogin;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::security::{ConnectionSecurity, HandshakeRejection};
 use yakt_core::api::message_schemas::CONFIGS_RESPONSE;
 use yakt_core::base::ids::{BrokerEpoch, BrokerId, ConfigKind, TopicId, Voter};
@@ -103,7 +103,7 @@ struct FileComparison {
 }
 
 /// Runs until the node stops. `quorum_security` is that of its connections to other controllers.
-pub(super) async fn check_brokers(context: HttpContext, quorum_security: ConnectionSecurity) {
+pub(super) async fn check_brokers(context: NodeContext, quorum_security: ConnectionSecurity) {
     let (settings, observations) = (&context.settings, context.health.observations());
     let findings = &observations.findings;
     let (mut checks, mut comparison) = (BrokerChecks::default(), FileComparison::default());

@@ -21,7 +21,7 @@ use yakt_core::rules::{BrokerFetch, Caller, DisconnectedBroker};
 /// The wait for a majority, beside this node's measured times. A follower responds only after its own syncs, which can take seconds.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The controller's mailbox, in which a [read](YaktRequest::is_read) succeeds only with a confirmation.
+/// The controller's mailbox, in which a [read](AnyWriteRequest::needs_confirmation) succeeds only with a confirmation.
 pub(super) struct ConfirmingMailbox {
     pub(super) controller: ControllerHandle,
     pub(super) quorum: Quorum,
@@ -35,7 +35,7 @@ impl Mailbox for ConfirmingMailbox {
         source: ChangeSource,
         version: i16,
     ) -> oneshot::Receiver<RequestResult> {
-        let is_read = request.as_any().downcast_ref().is_some_and(YaktRequest::is_read);
+        let is_read = request.needs_confirmation();
         let reply = self.controller.submit(request, caller, source, version);
         if !is_read {
             return reply;

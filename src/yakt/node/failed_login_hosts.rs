@@ -8,13 +8,13 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::host_addresses::resolve_hosts;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use yakt_core::observations::NodeObservations;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs until the node stops.
-pub(super) async fn name_hosts_of_failed_logins(context: HttpContext) {
+pub(super) async fn name_hosts_of_failed_logins(context: NodeContext) {
     let observations = context.health.observations();
     loop {
         sleep(CHECK_INTERVAL).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use crate::http::{self, HttpContext};
+use crate::http::{self, NodeContext};
 use yakt_core::base::ids::Voter;
 
 /// The longest wait. An election takes milliseconds, and about five syncs of a slow disk.
@@ -16,7 +16,7 @@ const LEADERSHIP_TIMEOUT: Duration = Duration::from_secs(10);
 const REASON_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns when this node accepts writes, or when it is not the only one of `voters`. If it cannot lead, it logs why.
-pub(super) async fn wait_if_only_voter(context: &HttpContext, voters: impl Fn() -> Vec<Voter>) {
+pub(super) async fn wait_if_only_voter(context: &NodeContext, voters: impl Fn() -> Vec<Voter>) {
     let settings = &context.settings;
     let is_only_voter = || match &voters()[..] {
         [] => matches!(settings.controller_quorum_voters[..], [(id, ..)] if id == settings.node_id),

@@ -18,7 +18,7 @@ use crate::controller::mailbox::read_only_controller::start_read_only_controller
 use crate::feed::PublishedState;
 use crate::feed::delayed_fetch::FetchServer;
 use crate::feed::snapshot_file::SnapshotId;
-use crate::http::{self, HttpContext, HttpServer, SnapshotMaker};
+use crate::http::{self, HttpServer, NodeContext, SnapshotMaker};
 use crate::security::ConnectionSecurity;
 use yakt_core::base::metrics::Metrics;
 use yakt_core::base::refusal::{self, Refusal};
@@ -71,9 +71,9 @@ pub(crate) async fn start_observer_http(
         Arc::clone(&clock),
         Arc::clone(&observations),
     ));
-    tokio::spawn(Arc::clone(&health).run(leader.clone()));
+    super::spawn_health_monitor(&health, &leader);
     let snapshots = Arc::new(NoSnapshots);
-    let context = HttpContext {
+    let context = NodeContext {
         broker_connector: BrokerConnector::from_settings(&settings),
         published,
         feed,

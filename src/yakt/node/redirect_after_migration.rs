@@ -57,7 +57,7 @@ pub(super) async fn redirect_brokers(
             Some(last_quorum) => &last_quorum.voters,
             None => state.image.features().voters(),
         };
-        match end_quorum_epoch::find_leader(&security, voters).await {
+        match end_quorum_epoch::describe_successors(&security, voters).await {
             Ok(successor) if last_quorum.as_ref() != Some(&successor) => {
                 tracing::info!(
                     epoch = successor.epoch,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::quorum::{StartCondition, describe_former_addresses};
 use yakt_core::base::ids::VotingStatus;
 use yakt_core::base::locks::lock;
@@ -15,7 +15,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Logs it once. `quorum/membership/machine.rs` decides what the node needs for that.
 pub(super) async fn log_when_started(
     condition: watch::Receiver<StartCondition>,
-    context: HttpContext,
+    context: NodeContext,
 ) {
     let role = || match *condition.borrow() {
         _ if context.voting_status() == VotingStatus::Voter => {
@@ -56,7 +56,7 @@ pub(super) async fn log_when_started(
 }
 
 /// A node that has moved alone with the addresses of a later step finds no leader, and still logs its start line.
-fn warn_of_former_addresses(context: &HttpContext) {
+fn warn_of_former_addresses(context: &NodeContext) {
     let addresses = lock(&context.health.observations().quorum).former_addresses.clone();
     if let Some(text) = describe_former_addresses(&addresses) {
         tracing::warn!("no leader was found: {text}");

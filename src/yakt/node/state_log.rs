@@ -24,7 +24,7 @@ pub(crate) fn listen_for_sigquit() -> Result<Signal> {
 
 /// Runs until the process ends. It reads only the published state, so it also works without a leader and while the disk hangs.
 pub(crate) async fn log_state_at_signals(
-    mut signals: Signal,
+    signals: &mut Signal,
     published: watch::Receiver<Arc<PublishedState>>,
 ) {
     while signals.recv().await.is_some() {

@@ -94,7 +94,7 @@ impl ServiceManager {
     pub(super) async fn run_notifications(
         self: Arc<Self>,
         state_receiver: watch::Receiver<Arc<PublishedState>>,
-        context: http::HttpContext,
+        context: http::NodeContext,
     ) {
         if self.socket.is_none() {
             return;

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::broker_client::BrokerConnector;
 use crate::client::broker_requests::fetch_applied_configs;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use yakt_core::base::ids::{BrokerEpoch, BrokerId, ConfigResource, Offset};
 use yakt_core::base::locks::lock;
 use yakt_core::base::text::phrases::count_text;
@@ -50,7 +50,7 @@ struct ConfigCheck {
 struct ConfigChecks(BTreeMap<BrokerId, ConfigCheck>);
 
 /// Runs until the node stops.
-pub(super) async fn find_unapplied_configs(context: HttpContext) {
+pub(super) async fn find_unapplied_configs(context: NodeContext) {
     let Some(connector) = &context.broker_connector else { return std::future::pending().await };
     let observations = context.health.observations();
     let mut checks = ConfigChecks::default();

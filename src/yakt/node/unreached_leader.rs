@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use crate::feed::PublishedState;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::quorum::Quorum;
 use yakt_core::base::ids::{BrokerId, Epoch, Millis, Offset};
 use yakt_core::base::time_and_random::Ticks;
@@ -41,7 +41,7 @@ struct BrokerReach {
 }
 
 /// Runs until the node stops.
-pub(super) async fn resign_if_unreached(quorum: Quorum, context: HttpContext) {
+pub(super) async fn resign_if_unreached(quorum: Quorum, context: NodeContext) {
     let mut term_start: Option<(Epoch, Ticks)> = None;
     let mut brokers = BTreeMap::new();
     loop {
@@ -65,7 +65,7 @@ pub(super) async fn resign_if_unreached(quorum: Quorum, context: HttpContext) {
 
 /// One entry for each registered broker that can have a session. Empty unless some broker has lately asked a follower.
 fn observe_brokers(
-    context: &HttpContext,
+    context: &NodeContext,
     state: &PublishedState,
     elected_at: Ticks,
     mut known_brokers: BTreeMap<BrokerId, BrokerReach>,

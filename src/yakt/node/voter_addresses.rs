@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::time::sleep;
 
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::quorum::Quorum;
 use crate::security::HandshakeRejection;
 use yakt_core::base::ids::{BrokerId, Endpoint, Millis, Voter};
@@ -35,7 +35,7 @@ struct AddressChecks {
 }
 
 /// Runs until the node stops.
-pub(super) async fn check_voter_addresses(quorum: Quorum, context: HttpContext) {
+pub(super) async fn check_voter_addresses(quorum: Quorum, context: NodeContext) {
     let findings = &context.health.observations().findings;
     let mut checks: BTreeMap<BrokerId, AddressChecks> = BTreeMap::new();
     loop {
@@ -59,7 +59,7 @@ pub(super) async fn check_voter_addresses(quorum: Quorum, context: HttpContext) 
 }
 
 /// The followers that respond to this node, or else its leader.
-fn running_voters(quorum: &Quorum, context: &HttpContext) -> Vec<Voter> {
+fn running_voters(quorum: &Quorum, context: &NodeContext) -> Vec<Voter> {
     let state = Arc::clone(&context.published.borrow());
     let view = &state.quorum;
     if !view.leads() {

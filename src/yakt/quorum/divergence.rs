@@ -104,7 +104,7 @@ impl LogReport {
     }
 }
 
-/// What a controller reports about its quorum. Release 0.4.0 sends none, and serves no observers.
+/// What a controller reports about its quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct QuorumStanding {
     /// It is about to begin a log alone.

@@ -10,9 +10,7 @@ use tokio::task::JoinHandle;
 
 use crate::system::environment::spawn;
 
-/// The part of a fault's message that says that a committed batch does not fit the state.
-const APPLY_FAULT: &str = "the records cannot be applied";
-/// The remedy for that fault, which every restart would meet again.
+/// The remedy for a committed batch that does not fit the state, which every restart would meet again.
 pub(super) const APPLY_ADVICE: &str = "Keep this directory. If a majority of the other controllers has a \
  leader (yakt status), rename it, format a new one with the same cluster id and \
  --no-initial-controllers, and start this node. Otherwise stop all controllers and run `yakt \
@@ -29,10 +27,7 @@ impl FaultHandler {
         Self(Arc::new(watch::Sender::new(None)))
     }
 
-    pub(super) fn raise_fault(&self, mut message: String) {
-        if message.contains(APPLY_FAULT) && !message.contains(APPLY_ADVICE) {
-            message = format!("{message}. {APPLY_ADVICE}");
-        }
+    pub(super) fn raise_fault(&self, message: String) {
         let is_first = self.0.send_if_modified(|fault| {
             let is_first = fault.is_none();
             if is_first {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::log::sync_times::SyncTimes;
-use super::peers::peer_identities::PeerIdentities;
+use super::peers::quorum_context::QuorumContext;
 
 /// A vote takes two syncs, and may wait for an earlier one.
 const SYNCS_PER_ROUND: u32 = 3;
@@ -22,7 +22,7 @@ const ROUND_TIME_MAX: Duration = Duration::from_secs(30);
 #[derive(Clone, Debug)]
 pub(crate) struct Latencies {
     pub(crate) sync_times: SyncTimes,
-    pub(crate) identities: PeerIdentities,
+    pub(crate) context: QuorumContext,
 }
 
 /// The measurements at one moment.
@@ -36,7 +36,7 @@ pub(crate) struct MeasuredTimes {
 impl Latencies {
     pub(crate) fn measured_times(&self) -> MeasuredTimes {
         let round_trip =
-            self.identities.round_trips().recent().into_values().max().unwrap_or_default();
+            self.context.round_trips().recent().into_values().max().unwrap_or_default();
         let sync_time = self.sync_times.expected_time();
         MeasuredTimes { sync_time, round_trip: round_trip.min(ROUND_TRIP_MAX) }
     }

@@ -28,7 +28,7 @@ use super::membership::detect_quorum_shutdown::QuorumShutdown;
 use super::membership::observers::{FetchedDataSink, ObserverFeed};
 use super::membership::status_request::{self, StatusMessage};
 use super::openraft_types::{TypeConfig, Vote, kafka_node_id, log_term};
-use super::peers::peer_identities::PeerIdentities;
+use super::peers::quorum_context::QuorumContext;
 use super::peers::replication_receiver::ReplicationReceiver;
 use crate::quorum::member_signs::MemberEvent;
 use crate::quorum::peers::identity_check::is_plausible_term;
@@ -41,7 +41,7 @@ pub(super) struct PeerServer {
     pub(super) raft: Raft<TypeConfig, StateMachine>,
     pub(super) replication_receiver: ReplicationReceiver,
     pub(super) leadership: LeadershipDriver,
-    pub(super) identities: PeerIdentities,
+    pub(super) context: QuorumContext,
     pub(super) log: RaftLog,
     pub(super) shutdown: QuorumShutdown,
     pub(super) voter_manager: VoterManager,
@@ -62,7 +62,7 @@ const STOPPING: RefusedAs = RefusedAs(PeerStatus::Stopping);
 impl PeerServer {
     /// Notes that this node is shutting down. Returns whether so many voters are that no quorum remains.
     pub(super) async fn is_quorum_stopping(&self) -> bool {
-        self.shutdown.is_quorum_stopping(&self.identities).await
+        self.shutdown.is_quorum_stopping(&self.context).await
     }
 
     /// The body of the response; `None` closes the connection.
@@ -73,7 +73,7 @@ impl PeerServer {
                 self.handle_request(key, version, &header, input).await.or_else(|error| {
                     let RefusedAs(status) = error.downcast()?;
                     tracing::debug!("node {} is refused: {status:?}", header.from.node_id);
-                    Ok(peer_messages::encode_response(status, self.identities.local_key(), |_| {}))
+                    Ok(peer_messages::encode_response(status, self.context.local_key(), |_| {}))
                 })
             }
             Err(error) => Err(error),
@@ -94,27 +94,27 @@ impl PeerServer {
             version == peer_messages::request_version(key),
             self.refuse_as_too_old(header, &format!("request {key} of version {version}"))
         );
-        let status = self.identities.check().admit_request(header);
+        let status = self.context.check().admit_request(header);
         if (key, status) == (peer_messages::APPEND, PeerStatus::OtherIdentity)
-            && header.to.node_id == self.identities.local_key().node_id
+            && header.to.node_id == self.context.local_key().node_id
         {
-            self.identities.note(MemberEvent::CalledAsMember);
+            self.context.note(MemberEvent::CalledAsMember);
         }
         ensure_accepted(status)?;
         // With these two requests a refused controller learns about it, and learns when it is over.
         let is_status_request = matches!(key, peer_messages::HELLO | peer_messages::FORMATS);
-        let is_refused = self.identities.divergence().has_diverged(header.from)
-            || self.identities.old_releases().check(header.from.node_id).is_err();
+        let is_refused = self.context.divergence().has_diverged(header.from)
+            || self.context.old_releases().check(header.from.node_id).is_err();
         ensure!(is_status_request || !is_refused, REFUSED);
-        if self.identities.membership().member_directory(header.from.node_id)
+        if self.context.membership().member_directory(header.from.node_id)
             == Some(header.from.directory_id)
         {
-            self.identities.addresses().former.note_request_of(header.from.node_id);
+            self.context.addresses().former.note_request_of(header.from.node_id);
         }
         self.check_sender_has_informed(key, header)?;
         match key {
             peer_messages::APPEND => {
-                self.identities.note_call_of_leader();
+                self.context.note_call_of_leader();
                 let response = self.handle_append(header, &mut input).await?;
                 Ok(self.acceptance_response(|out| {
                     peer_messages::write_append_response(out, &response)
@@ -141,7 +141,7 @@ impl PeerServer {
                     let reason = LeaseEnd::Transfer(successor);
                     self.leadership.notify(LeadershipEvent::LeaseEnded(vote, reason));
                 }
-                let is_successor = successor == self.identities.local_key().node_id;
+                let is_successor = successor == self.context.local_key().node_id;
                 ensure!(!is_successor || self.leadership.accepts_succession(), REFUSED);
                 let response = self.raft.handle_transfer_leader(request).await.or(Err(STOPPING))?;
                 Ok(self.acceptance_response(|out| {
@@ -160,7 +160,7 @@ impl PeerServer {
             peer_messages::SHUTDOWN_NOTICE => {
                 let from = header.from.node_id;
                 ensure!(
-                    self.identities.membership().member(from).is_some(),
+                    self.context.membership().member(from).is_some(),
                     "node {from} is not a member"
                 );
                 let is_stopping = self.shutdown.on_member_shutdown(from);
@@ -175,7 +175,7 @@ impl PeerServer {
     /// Refuses entries until their sender has said what it remembers of this node (`peers/hard_states.rs`). An empty node has no
     /// members to ask at its start, so it treats requests for its vote in the same way.
     fn check_sender_has_informed(&self, key: i16, header: &PeerRequestHeader) -> Result<()> {
-        let (hard_states, sender) = (self.identities.hard_states(), header.from.node_id);
+        let (hard_states, sender) = (self.context.hard_states(), header.from.node_id);
         let is_informed = match key {
             peer_messages::APPEND | peer_messages::SNAPSHOT => {
                 hard_states.accepts_entries_of(sender)
@@ -186,12 +186,12 @@ impl PeerServer {
             _ => return Ok(()),
         };
         // The signs are set before the sender counts as an informant.
-        if is_informed && !self.identities.signs().needs_new_directory_id(!self.log.is_empty()) {
+        if is_informed && !self.context.signs().needs_new_directory_id(!self.log.is_empty()) {
             return Ok(());
         }
         // The sender has a log. Both of these make this node ask it.
-        self.identities.note(MemberEvent::LogSeenAt(sender));
-        self.identities.exchange_signal().notify_one();
+        self.context.note(MemberEvent::LogSeenAt(sender));
+        self.context.exchange_signal().notify_one();
         Err(REFUSED.into())
     }
 
@@ -200,7 +200,7 @@ impl PeerServer {
         header: &PeerRequestHeader,
         input: &mut ByteReader,
     ) -> Result<AppendResponse> {
-        self.identities.membership().note_leader_contact();
+        self.context.membership().note_leader_contact();
         let request = match peer_messages::read_append_request(
             input,
             self.log.log_format().supported_formats().newest_format,
@@ -226,7 +226,7 @@ impl PeerServer {
         let request = peer_messages::read_vote_request(input)?;
         ensure!(self.is_plausible_vote(&request.vote), REFUSED);
         let local_last_id = self.log.last_log_id();
-        ensure_accepted(self.identities.check().admit_vote(
+        ensure_accepted(self.context.check().admit_vote(
             header,
             request.last_log_id,
             local_last_id,
@@ -281,14 +281,14 @@ impl PeerServer {
         let is_initialized = self.raft.is_initialized().await.unwrap_or(true);
         let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
         let is_only_voter =
-            membership.membership().voter_ids().eq([self.identities.local_key().node_id]);
+            membership.membership().voter_ids().eq([self.context.local_key().node_id]);
         // Only an empty node names its voters, and it remembers nothing. So the first election needs no further exchange.
         if !is_initialized && !voters.is_empty() {
-            self.identities.hard_states().note_informant(header.from.node_id);
+            self.context.hard_states().note_informant(header.from.node_id);
             self.note_initial_voters(header.from.node_id, &voters);
         }
         // With this answer, a node that knows of a log helps no node of any release to begin another one.
-        let signs = self.identities.signs();
+        let signs = self.context.signs();
         let knows_log = signs.log_holder.is_some() || signs.has_nearby_log;
         let has_same_voters = voters == self.voters_text && !knows_log;
         let hello = HelloResponse { is_empty: !is_initialized, has_same_voters, is_only_voter };
@@ -297,8 +297,8 @@ impl PeerServer {
 
     /// Keeps the list of an initial voter, so that the health can show how it differs.
     fn note_initial_voters(&self, sender: u64, voters: &str) {
-        let (own_id, sender) = (self.identities.local_key().node_id, kafka_node_id(sender));
-        let mut observed = lock(self.identities.observation());
+        let (own_id, sender) = (self.context.local_key().node_id, kafka_node_id(sender));
+        let mut observed = lock(self.context.observation());
         if observed.initial_contacts.contains_key(&sender) {
             let shorten = |text: &str| text.chars().take(VOTER_LIST_CHARS_MAX).collect();
             observed.initial_voter_lists.insert(sender, shorten(voters));
@@ -308,7 +308,7 @@ impl PeerServer {
 
     fn handle_formats(&self, header: &PeerRequestHeader, input: &mut ByteReader) -> Result<Bytes> {
         let from = header.from.node_id;
-        let local_id = self.identities.local_key().node_id;
+        let local_id = self.context.local_key().node_id;
         let (peer_formats, local_formats) =
             (peer_messages::read_formats(input)?, self.log.log_format().supported_formats());
         let problem = log_format_version::describe_incompatibility(
@@ -317,12 +317,12 @@ impl PeerServer {
         );
         self.log.log_format().log_incompatibility(from, problem.as_deref());
         let Some(status) = StatusMessage::decode(input)? else {
-            drop(self.identities.old_releases().refuse(from));
+            drop(self.context.old_releases().refuse(from));
             return Err(REFUSED.into());
         };
-        status_request::on_status(&self.identities, &self.log, header.from, status, None);
+        status_request::on_status(&self.context, &self.log, header.from, status, None);
         Ok(self.acceptance_response(|out| {
-            status_request::write_status(&self.identities, &self.log, header.from, out);
+            status_request::write_status(&self.context, &self.log, header.from, out);
         }))
     }
 
@@ -335,19 +335,19 @@ impl PeerServer {
     }
 
     fn acceptance_response(&self, body: impl FnOnce(&mut Vec<u8>)) -> Bytes {
-        peer_messages::encode_response(PeerStatus::Accepted, self.identities.local_key(), body)
+        peer_messages::encode_response(PeerStatus::Accepted, self.context.local_key(), body)
     }
 
     /// Notes that the sender has another log, and refuses its request.
     fn refuse_as_diverged(&self, header: &PeerRequestHeader) -> RefusedAs {
-        self.identities.divergence().mark_diverged(header.from, None);
+        self.context.divergence().mark_diverged(header.from, None);
         REFUSED
     }
 
     /// The refusal of a request of a newer release.
     fn refuse_as_too_old(&self, header: &PeerRequestHeader, subject: &str) -> RefusedAs {
         let from = header.from.node_id;
-        let local_id = self.identities.local_key().node_id;
+        let local_id = self.context.local_key().node_id;
         let problem = format!(
             "node {from} runs a newer release, whose data this node cannot read ({subject}). Start \
              node {local_id} with the release that node {from} runs"
@@ -360,7 +360,7 @@ impl PeerServer {
 impl FetchedDataSink for PeerServer {
     fn store(&self, leader: ReplicaKey, mut response: ByteReader) -> BoxFuture<'_, Result<bool>> {
         Box::pin(async move {
-            let own = self.identities.request_header(leader.node_id, leader.directory_id);
+            let own = self.context.request_header(leader.node_id, leader.directory_id);
             let header = PeerRequestHeader { from: own.to, to: own.from, ..own };
             if response.read_bool()? {
                 let step = peer_messages::read_snapshot_request(&mut response)?;

@@ -14,7 +14,7 @@ pub(super) mod identity_check;
 pub(super) mod old_releases;
 pub(super) mod peer_client;
 pub(super) mod peer_connection;
-pub(super) mod peer_identities;
+pub(super) mod quorum_context;
 pub(super) mod peer_reply;
 mod round_trips;
 pub(super) mod raft_network;

@@ -41,7 +41,7 @@ use super::peers::former_addresses::FormerAddresses;
 use super::peers::forward_to_leader::Forwarder;
 use super::peers::hard_states_file::PeerHardStatesFile;
 use super::peers::link_progress::PeerLinks;
-use super::peers::peer_identities::PeerIdentities;
+use super::peers::quorum_context::QuorumContext;
 use super::peers::raft_network::PeerNetwork;
 use super::peers::replication_receiver::ReplicationReceiver;
 use super::peers::watch_host_names::watch_host_names;
@@ -71,23 +71,23 @@ impl Quorum {
         let (node, event_receiver, state_receiver) =
             RaftEnvironment::open(settings, security, clock).await?;
         let raft = node.start_raft().await?;
-        let local_id = node.identities.local_key().node_id;
+        let local_id = node.context.local_key().node_id;
         skip_used_terms::raise_term_of_single_voter(&raft, local_id, node.clock.now()).await?;
         let initial_members = quorum_bootstrap::initial_members(&node.settings, &voters);
         node.load_membership(&raft).await?;
         let is_initial_voter = initial_members.contains_key(&local_id);
-        older_copy_check::begin_startup_check(&node.identities, &node.store.log, is_initial_voter);
+        older_copy_check::begin_startup_check(&node.context, &node.store.log, is_initial_voter);
         let (log, links) = (|| node.store.log.clone(), || node.links.clone());
-        let (settings, identities) = (|| Arc::clone(&node.settings), || node.identities.clone());
+        let (settings, context) = (|| Arc::clone(&node.settings), || node.context.clone());
         let sync_times = node.store.log.writer().sync_times().clone();
-        let latencies = Latencies { sync_times, identities: identities() };
+        let latencies = Latencies { sync_times, context: context() };
         let voter_manager =
             VoterManager::new(raft.clone(), latencies.clone(), links(), log(), settings());
         let leadership_driver =
             LeadershipDriver::new(raft.clone(), log(), links(), latencies.clone(), settings());
         let observers = ObserverFeed {
             raft: raft.clone(),
-            identities: identities(),
+            context: context(),
             log: log(),
             publisher: node.publisher.clone(),
             sessions: Arc::default(),
@@ -99,10 +99,10 @@ impl Quorum {
                 raft.clone(),
                 log(),
                 node.settings.metadata_log_dir.clone(),
-                node.identities.divergence().clone(),
+                node.context.divergence().clone(),
             ),
             leadership: leadership_driver.clone(),
-            identities: identities(),
+            context: context(),
             log: log(),
             shutdown: Default::default(),
             voter_manager: voter_manager.clone(),
@@ -114,7 +114,7 @@ impl Quorum {
             raft: raft.clone(),
             publisher: node.publisher.clone(),
             history: node.history.clone(),
-            identities: identities(),
+            context: context(),
             clock: Arc::clone(&node.clock),
             caught_up_times: Arc::default(),
             published_at: None,
@@ -129,7 +129,7 @@ impl Quorum {
         let (fetch_timeout, measurements) = (node.fetch_timeout(), latencies.clone());
         let (forwarder, forwarder_task) = Forwarder::start(
             node.publisher.clone(),
-            identities(),
+            context(),
             Box::new(move || fetch_timeout + measurements.round_time()),
             &node.fault_handler,
         );
@@ -138,7 +138,7 @@ impl Quorum {
         tasks.extend(node.spawn_leadership_tasks(&raft, &leadership_driver, replica_rows.clone()));
         let membership = MembershipDriver {
             raft: raft.clone(),
-            identities: identities(),
+            context: context(),
             log: log(),
             publisher: node.publisher.clone(),
             settings: settings(),
@@ -182,7 +182,7 @@ pub(super) struct RaftEnvironment {
     publisher: Publisher,
     leadership: Leadership,
     proposed_images: ProposedImages,
-    identities: PeerIdentities,
+    context: QuorumContext,
     links: PeerLinks,
     hard_states_file: PeerHardStatesFile,
     pub(super) store: LogStore,
@@ -207,7 +207,7 @@ impl RaftEnvironment {
         let leadership =
             Leadership::new(node_id, Arc::clone(&clock), publisher.clone(), event_sender.clone());
         let (store, snapshots) = open_store(&settings, &clock, &publisher, &fault_handler).await?;
-        let identities = PeerIdentities::with_clock(
+        let context = QuorumContext::with_clock(
             settings.identity.cluster_id.clone(),
             ReplicaKey { node_id, directory_id: settings.identity.directory_id },
             security,
@@ -216,10 +216,10 @@ impl RaftEnvironment {
             quorum_clock,
         );
         let hard_states_file =
-            PeerHardStatesFile::load(&settings.metadata_log_dir, identities.clone());
+            PeerHardStatesFile::load(&settings.metadata_log_dir, context.clone());
         let is_formatted = settings.identity.is_formatted_by_administrator;
-        identities.divergence().set_local_log(publisher.clone(), node_id, is_formatted);
-        identities.excluded_directories().extend(
+        context.divergence().set_local_log(publisher.clone(), node_id, is_formatted);
+        context.excluded_directories().extend(
             settings
                 .identity
                 .left_behind
@@ -236,7 +236,7 @@ impl RaftEnvironment {
             publisher,
             leadership,
             proposed_images: ProposedImages::default(),
-            identities,
+            context,
             links: PeerLinks::default(),
             hard_states_file,
             store,
@@ -255,14 +255,11 @@ impl RaftEnvironment {
             self.history.clone(),
             self.fault_handler.clone(),
         )
-        .with_image_capture(self.identities.state_hashes().image_capture.clone());
+        .with_image_capture(self.context.state_hashes().image_capture.clone());
         let config = Arc::new(openraft_config::raft_config(&self.settings)?);
-        let network = PeerNetwork::new(
-            self.identities.clone(),
-            self.links.clone(),
-            self.heartbeat_interval(),
-        );
-        let id = self.identities.local_key().node_id;
+        let network =
+            PeerNetwork::new(self.context.clone(), self.links.clone(), self.heartbeat_interval());
+        let id = self.context.local_key().node_id;
         let raft = Raft::new(id, config, network, self.store.log.clone(), state_machine).await;
         raft.map_err(|error| match self.fault_handler.sentence() {
             Some(message) => anyhow::anyhow!("{message}"),
@@ -278,10 +275,10 @@ impl RaftEnvironment {
         };
         let [newest, committed] =
             raft.with_raft_state(memberships).await.context("raft has stopped")?;
-        self.identities.note_former_addresses(&newest, &committed);
-        self.identities.set_membership(&newest);
-        let ReplicaKey { node_id: node, directory_id: directory } = self.identities.local_key();
-        let owners = self.identities.membership().directory_owners(directory);
+        self.context.note_former_addresses(&newest, &committed);
+        self.context.set_membership(&newest);
+        let ReplicaKey { node_id: node, directory_id: directory } = self.context.local_key();
+        let owners = self.context.membership().directory_owners(directory);
         let is_formatted_with_this_id = (self.settings.identity.initial_voters.iter())
             .any(|voter| (voter.id, voter.directory_id) == (self.settings.node_id, directory));
         let is_own = owners.contains(&node) || is_formatted_with_this_id;
@@ -310,23 +307,23 @@ impl RaftEnvironment {
         driver: &LeadershipDriver,
         rows: ReplicaRows,
     ) -> Vec<JoinHandle<()>> {
-        let (identities, log) = (|| self.identities.clone(), || self.store.log.clone());
+        let (context, log) = (|| self.context.clone(), || self.store.log.clone());
         let addresses = OutdatedAddresses::new(Arc::clone(&self.settings), self.publisher.clone());
         let (leadership, silence_max) = (self.leadership.clone(), self.fetch_timeout());
-        let role = RoleReporter::new(leadership, identities(), log(), addresses, silence_max);
+        let role = RoleReporter::new(leadership, context(), log(), addresses, silence_max);
         let resign = |reason: ResignReason| {
             let driver = driver.clone();
             move || driver.ask_to_resign(reason.clone())
         };
         let status_task = peer_status_exchange::negotiate_formats(
             raft.clone(),
-            identities(),
+            context(),
             log(),
             resign(ResignReason::UnreachedByVoters),
         );
         let state_task = peer_comparison::compare_states(
             raft.clone(),
-            identities(),
+            context(),
             self.publisher.clone(),
             resign(ResignReason::DifferentState),
         );
@@ -339,7 +336,7 @@ impl RaftEnvironment {
         if self.settings.yakt_crash_detection_enable {
             let watch = LeaderWatch {
                 raft: raft.clone(),
-                identities: self.identities.clone(),
+                context: self.context.clone(),
                 driver: driver.clone(),
                 heartbeat_interval: self.heartbeat_interval(),
             };
@@ -371,17 +368,17 @@ impl RaftEnvironment {
             history: self.history.clone(),
             log: self.store.log.clone(),
             restart_replication: Box::new(move || links.note_purged_log()),
-            findings: self.identities.connection_security().findings().clone(),
+            findings: self.context.connection_security().findings().clone(),
         };
-        let (fault, identities) = (&self.fault_handler, || self.identities.clone());
-        let names_task = watch_host_names(identities(), Arc::clone(&self.settings));
+        let (fault, context) = (&self.fault_handler, || self.context.clone());
+        let names_task = watch_host_names(context(), Arc::clone(&self.settings));
         let hard_state_task =
-            older_copy_check::check_own_hard_state(identities(), self.store.log.clone());
+            older_copy_check::check_own_hard_state(context(), self.store.log.clone());
         let file_task = self.hard_states_file.clone().write_periodically();
         let directory = self.settings.metadata_log_dir.clone();
-        let addresses_task = self.identities.addresses().former.write_changes(&directory);
+        let addresses_task = self.context.addresses().former.write_changes(&directory);
         let directory_task = deleted_directory_check::watch_directory(directory, fault.clone());
-        let clock_task = peer_comparison::compare_clocks(identities(), self.publisher.clone());
+        let clock_task = peer_comparison::compare_clocks(context(), self.publisher.clone());
         vec![
             fault.spawn_vital("name resolution", names_task),
             fault.spawn_vital("the check of hard states", hard_state_task),

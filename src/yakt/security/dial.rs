@@ -29,6 +29,11 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum length of a response during the login.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 
+/// The connection to this address has failed before any handshake.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} cannot be reached")]
+pub(crate) struct Unreachable(String);
+
 /// A step of TLS or of the login got no response in time.
 #[derive(Debug, thiserror::Error)]
 #[error("it accepts connections but does not answer")]
@@ -80,7 +85,7 @@ pub(super) async fn connect_and_authenticate(
         );
         Ok(socket)
     });
-    let mut socket = socket.with_context(|| format!("{} cannot be reached", join(host, *port)))?;
+    let mut socket = socket.with_context(|| Unreachable(join(host, *port)))?;
     if let Some(own_host) = own_host {
         socket = reconnect_from_own_host(socket, started_at.elapsed(), own_host, resolver).await;
     }

@@ -63,7 +63,7 @@ impl IdentityProviderClient {
 pub(super) async fn read_document_file(path: &Path) -> Result<String> {
     let owned_path = path.to_owned();
     let read_file = move || -> Result<String> {
-        Ok(normalization::decode(&read_bounded(owned_path, DOCUMENT_BYTES_MAX)?)?.into_valid()?)
+        Ok(normalization::decode(&read_bounded(owned_path, DOCUMENT_BYTES_MAX)?)?)
     };
     let text = tokio::task::spawn_blocking(read_file).await?;
     text.with_context(|| format!("{} cannot be read", path.display()))

@@ -111,7 +111,7 @@ pub(crate) struct ConnectionTask {
     charged_bytes: usize,
     /// No further request is read until this completes.
     mute_future: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-    /// The connection closes after `muted`, with this last response if there is one.
+    /// The connection closes after `mute_future`, with this last response if there is one.
     final_response: Option<Option<Bytes>>,
     /// Nothing more is read. When all responses are sent, the connection closes for this reason.
     close_reason: Option<CloseReason>,

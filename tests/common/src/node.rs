@@ -210,6 +210,11 @@ impl Node {
         String::from_utf8_lossy(&response).into_owned()
     }
 
+    /// Stops the process with SIGSTOP. Its kernel still accepts connections.
+    pub fn freeze(&self) {
+        self.process.send_signal(Signal::STOP).unwrap();
+    }
+
     /// Kills the node with SIGKILL.
     pub fn kill(self) {
         drop(self);

@@ -9,7 +9,7 @@ use tokio::sync::{Semaphore, watch};
 use yakt::internals::controller::BoxedFuture;
 use yakt::internals::controller::leader_router::RemoteLeader;
 use yakt::internals::feed::PublishedState;
-use yakt::internals::http::HttpContext;
+use yakt::internals::http::NodeContext;
 
 use super::client::{Client, TIMEOUT};
 use super::node::{NoLeader, Node, follower_context, start_server};
@@ -97,7 +97,7 @@ async fn node_with_a_wrong_image_answers_only_for_the_status() {
 
 /// A leader that decides each confirmation at once, and whose answers each wait for a permit.
 struct DistantLeader {
-    context: HttpContext,
+    context: NodeContext,
     answers: Arc<Semaphore>,
     decided_count: Arc<AtomicUsize>,
 }

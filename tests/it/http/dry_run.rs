@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use yakt::internals::controller::BoxedFuture;
 use yakt::internals::controller::leader_router::RemoteLeader;
-use yakt::internals::http::HttpContext;
+use yakt::internals::http::NodeContext;
 
 use super::client::Client;
 use super::node::{Node, follower_context, leader_context, start_server};
@@ -130,7 +130,7 @@ async fn invalid_plan_request_is_rejected_with_reason() {
         ("CreatePartitions", json!({"topics": [{}]}), "topics[0].name is missing."),
         (
             "CreatePartitions",
-            json!({"topics": [{"name": "a", "count": 1e9}]}),
+            json!({"topics": [{"name": "a", "count": 1.5}]}),
             "topics[0].count must be",
         ),
         (
@@ -155,7 +155,7 @@ async fn invalid_plan_request_is_rejected_with_reason() {
 
 /// The context of a leader; `is_old_release`: of a release that knows no plans.
 struct VersionedLeader {
-    leader: HttpContext,
+    leader: NodeContext,
     is_old_release: bool,
 }
 

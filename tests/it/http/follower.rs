@@ -13,7 +13,7 @@ use yakt::internals::controller::cluster_health_monitor::HEALTH_TAG;
 use yakt::internals::controller::forwarded_request_codec::{CALL_KEY, CHANGE_KEY, take_call};
 use yakt::internals::controller::leader_router::RemoteLeader;
 use yakt::internals::feed::PublishedState;
-use yakt::internals::http::HttpContext;
+use yakt::internals::http::NodeContext;
 use yakt_core::health::HealthAssessment;
 use yakt_core::records::NoOpRecord;
 
@@ -21,7 +21,7 @@ use super::client::{Client, TIMEOUT, send_raw_request};
 use super::node::{NoLeader, Node, follower_context, leader_context, start_server};
 
 /// The context of a leader, asked directly.
-struct InProcessLeader(HttpContext);
+struct InProcessLeader(NodeContext);
 
 impl RemoteLeader for InProcessLeader {
     fn send(&self, key: i16, body: Bytes) -> BoxedFuture<anyhow::Result<Bytes>> {

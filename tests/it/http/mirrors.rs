@@ -157,8 +157,8 @@ async fn mirrors_and_http_brokers_are_right_after_a_start_from_a_backup() {
         );
         assert!(mirror.topics.iter().eq(["returns"]), "{:?}", mirror.topics);
     }
-    // The last two are of the kinds that 0.7.0 handed out after a recovery, and between the pages of a full state.
-    for number in [offset.as_str(), "1000100000000020", "-4294967316"] {
+    // No bare number counts in a recovered log, also none beyond its end.
+    for number in [offset.as_str(), "1000100000000020"] {
         assert_eq!(
             first_watch_event(&node, &format!("after={number}")).await.0,
             "reset",

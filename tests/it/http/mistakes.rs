@@ -25,7 +25,7 @@ async fn unknown_parameter_or_value_is_refused_with_the_nearest_name() {
         assert!(response.status == 400 && names_it, "{path}: {response:?}");
     }
     for path in
-        ["/v1/cluster?consistent=never", "/v1/watch?cursors=false", "/v1/audit?principal=alice"]
+        ["/v1/cluster?consistent=never", "/v1/watch?cursors=true", "/v1/audit?principal=alice"]
     {
         assert_eq!(client.get(path).await.status, 400, "{path}");
     }

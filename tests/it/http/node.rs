@@ -22,7 +22,7 @@ use yakt::internals::feed::delayed_fetch::FetchServer;
 use yakt::internals::feed::metadata_log::{LogHistory, MetadataLog};
 use yakt::internals::feed::record_origin::LoggedBatch;
 use yakt::internals::feed::snapshot_file::SnapshotId;
-use yakt::internals::http::{self, HttpContext, HttpServer, SnapshotMaker};
+use yakt::internals::http::{self, HttpServer, NodeContext, SnapshotMaker};
 use yakt::internals::security::ConnectionSecurity;
 use yakt::internals::system::clock::SystemClock;
 use yakt_core::api::{ApiResult, WriteRequest, erase};
@@ -42,7 +42,7 @@ use super::client::Client;
 /// A running node.
 pub(super) struct Node {
     pub(super) http: HttpServer,
-    pub(super) context: HttpContext,
+    pub(super) context: NodeContext,
     pub(super) state_sender: watch::Sender<Arc<PublishedState>>,
 }
 
@@ -92,7 +92,7 @@ impl Node {
 }
 
 /// The listener over this context.
-pub(super) async fn start_server(context: HttpContext) -> HttpServer {
+pub(super) async fn start_server(context: NodeContext) -> HttpServer {
     let ports = http::bind(&context.settings).await.expect("a free port");
     let security =
         ConnectionSecurity::load(&context.settings).expect("its certificates are good").web();
@@ -102,7 +102,7 @@ pub(super) async fn start_server(context: HttpContext) -> HttpServer {
 /// The context of a leader, without the listener.
 pub(super) async fn leader_context(
     edit: impl FnOnce(&mut Settings),
-) -> (HttpContext, watch::Sender<Arc<PublishedState>>) {
+) -> (NodeContext, watch::Sender<Arc<PublishedState>>) {
     let settings = test_settings(edit);
     let (events, receiver) = mpsc::unbounded_channel();
     let quorum = quorum_view(&settings, true);
@@ -116,7 +116,7 @@ pub(super) async fn leader_context(
         start_controller(&settings, Arc::clone(&raft) as Arc<dyn RaftClient>, receiver);
     raft.send_event(QuorumEvent::Voters(vec![test_voter()]));
     raft.send_event(QuorumEvent::Leading { epoch: 1, image: Default::default() });
-    let context = http_context(settings, handle, state_receiver, Arc::new(NoLeader));
+    let context = node_context(settings, handle, state_receiver, Arc::new(NoLeader));
     tokio::spawn(controller.with_observers(Arc::clone(context.feed.observers())).run());
     let mut activation_receiver = context.published.clone();
     let is_activated =
@@ -128,7 +128,7 @@ pub(super) async fn leader_context(
 /// The context of a node that follows, with this way to its leader. Nothing moves its state by itself.
 pub(super) fn follower_context(
     remote_leader: Arc<dyn RemoteLeader>,
-) -> (HttpContext, watch::Sender<Arc<PublishedState>>) {
+) -> (NodeContext, watch::Sender<Arc<PublishedState>>) {
     follower_context_with_settings(remote_leader, |_| {})
 }
 
@@ -136,7 +136,7 @@ pub(super) fn follower_context(
 pub(super) fn follower_context_with_settings(
     remote_leader: Arc<dyn RemoteLeader>,
     edit: impl FnOnce(&mut Settings),
-) -> (HttpContext, watch::Sender<Arc<PublishedState>>) {
+) -> (NodeContext, watch::Sender<Arc<PublishedState>>) {
     let settings = test_settings(edit);
     let (events, receiver) = mpsc::unbounded_channel();
     let initial_state =
@@ -146,7 +146,7 @@ pub(super) fn follower_context_with_settings(
     let raft = MemoryQuorum { state_sender: state_sender.clone(), events, log };
     let (controller, handle) = start_controller(&settings, Arc::new(raft), receiver);
     tokio::spawn(controller.run());
-    (http_context(settings, handle, state_receiver, remote_leader), state_sender)
+    (node_context(settings, handle, state_receiver, remote_leader), state_sender)
 }
 
 fn test_settings(edit: impl FnOnce(&mut Settings)) -> Settings {
@@ -173,12 +173,12 @@ fn start_controller(
     ControllerLoop::new(controller, Arc::new(SystemClock::new()), raft_client, events)
 }
 
-fn http_context(
+fn node_context(
     settings: Settings,
     mailbox: ControllerHandle,
     state_receiver: watch::Receiver<Arc<PublishedState>>,
     remote_leader: Arc<dyn RemoteLeader>,
-) -> HttpContext {
+) -> NodeContext {
     let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
     let fetch_server = FetchServer::new(
         state_receiver.clone(),
@@ -203,7 +203,7 @@ fn http_context(
         Arc::clone(&clock),
         Arc::default(),
     ));
-    HttpContext {
+    NodeContext {
         broker_connector: BrokerConnector::from_settings(&settings),
         published: state_receiver,
         feed: fetch_server,

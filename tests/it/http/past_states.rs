@@ -9,7 +9,7 @@ use axum::response::Response;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tower::ServiceExt;
-use yakt::internals::http::HttpContext;
+use yakt::internals::http::NodeContext;
 use yakt::internals::security::TokenValidator;
 use yakt_core::base::ids::{BrokerId, Millis, Offset, Stamp, Uuid};
 use yakt_core::base::time_and_random::{Clock, Ticks};
@@ -53,7 +53,7 @@ impl History {
     }
 
     fn set_clock(&mut self, clock: TestClock) {
-        let context = HttpContext { clock: Arc::new(clock), ..self.node.context.clone() };
+        let context = NodeContext { clock: Arc::new(clock), ..self.node.context.clone() };
         self.router = yakt::internals::http::router(context, TokenValidator::default());
     }
 

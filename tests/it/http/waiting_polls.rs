@@ -13,13 +13,13 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tower::ServiceExt;
-use yakt::internals::http::HttpContext;
+use yakt::internals::http::NodeContext;
 use yakt::internals::security::TokenValidator;
 
 use super::client::{Client, TIMEOUT};
 use super::node::{Node, leader_context};
 
-fn poll_path(context: &HttpContext, wait: u32) -> String {
+fn poll_path(context: &NodeContext, wait: u32) -> String {
     format!("/v1/deltas?after={}&wait={wait}", context.published.borrow().image.end_offset())
 }
 
@@ -98,7 +98,7 @@ async fn stop_answers_waiting_polls_and_takes_no_further_ones() {
 async fn program_that_polls_again_at_a_stopping_node_is_told_to_pause() {
     let (context, _state_sender) = leader_context(|_| {}).await;
     let (state_sender, published) = watch::channel(Arc::clone(&context.published.borrow()));
-    let context = HttpContext { published, ..context };
+    let context = NodeContext { published, ..context };
     let router = yakt::internals::http::router(context.clone(), TokenValidator::default());
     tokio::time::pause();
     let (path, started_at) = (poll_path(&context, 30), Instant::now());

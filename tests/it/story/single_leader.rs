@@ -316,14 +316,17 @@ impl LeaderFixture {
             responses.lock().expect("no answer panics").push(request_result)
         });
         let arrived_at = self.now.ticks;
-        let mut lines = self.handle_event(ControllerEvent::Requests(vec![QueuedRequest {
-            request,
-            caller: caller.into(),
-            source: ChangeSource::Http,
-            version,
-            arrived: arrived_at,
-            reply,
-        }]));
+        let mut lines = self.handle_event(ControllerEvent::Requests(
+            [QueuedRequest {
+                request,
+                caller: caller.into(),
+                source: ChangeSource::Http,
+                version,
+                arrived: arrived_at,
+                reply,
+            }]
+            .into(),
+        ));
         for request_result in std::mem::take(&mut *self.responses.lock().expect("no answer panics"))
         {
             lines.extend(format_text::response_lines(request_result));

@@ -323,14 +323,17 @@ impl Cluster {
         version: i16,
     ) -> mpsc::Receiver<RequestResult> {
         let (sender, receiver) = mpsc::channel();
-        self.step_controller(ControllerEvent::Requests(vec![QueuedRequest {
-            request,
-            caller: Caller::internal().into(),
-            source: ChangeSource::Http,
-            version,
-            arrived: self.ticks(),
-            reply: Box::new(move |result| sender.send(result).expect("the receiver waits")),
-        }]));
+        self.step_controller(ControllerEvent::Requests(
+            [QueuedRequest {
+                request,
+                caller: Caller::internal().into(),
+                source: ChangeSource::Http,
+                version,
+                arrived: self.ticks(),
+                reply: Box::new(move |result| sender.send(result).expect("the receiver waits")),
+            }]
+            .into(),
+        ));
         receiver
     }
 

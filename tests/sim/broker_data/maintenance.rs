@@ -64,6 +64,9 @@ impl AnyWriteRequest for DecisionRequest {
     fn refuse(&self, _refusal: &Refusal) -> Box<dyn AnyResponse> {
         Box::new(YaktResponse::Nothing)
     }
+    fn needs_confirmation(&self) -> bool {
+        false
+    }
 }
 
 impl Maintenance {

@@ -136,7 +136,7 @@ impl Cluster {
         if requested_at_ms.is_none() {
             let action = PolicyAction::Protect(vec![PROTECTED.to_owned()]);
             let protection = PolicyRequest { action, is_dry_run: false, listing: None };
-            assert!(self.send_request(Box::new(YaktRequest::Policy(protection)), 0).is_some());
+            assert!(self.decide(move |ctx| protection.decide(ctx)).is_some());
             let topic = ReassignableTopic::default()
                 .with_name(TopicName(requests::str_bytes(PROTECTED)))
                 .with_partitions(vec![
@@ -202,7 +202,7 @@ impl Cluster {
             allows_unknown_disks: action.begins_operation(),
             ..MovesRequest::new(action)
         };
-        self.send_request(Box::new(YaktRequest::Moves(request)), 0).is_some()
+        self.decide(move |ctx| request.decide(ctx)).is_some()
     }
 
     /// A new topic must get no replica on a broker that was reported as empty.

@@ -22,7 +22,7 @@ use super::process::Process;
 use super::safety::Observations;
 use super::world::{self, Outcome};
 use crate::feed::PublishedState;
-use crate::http::{self, HttpContext};
+use crate::http::{self, NodeContext};
 use crate::load_settings_without_environment;
 use crate::node::{RunningNode, open_directory};
 use crate::quorum::Quorum;
@@ -89,7 +89,7 @@ pub(super) struct NodeView {
     pub(super) state: watch::Receiver<Arc<PublishedState>>,
     pub(super) directory_id: Uuid,
     /// It is built at its first use, because that takes longer than the rest of a start.
-    router: Arc<(HttpContext, OnceLock<Router>)>,
+    router: Arc<(NodeContext, OnceLock<Router>)>,
 }
 
 /// Runs a scenario with a cluster whose nodes have not started yet. The checks of `safety.rs` apply.
@@ -347,7 +347,7 @@ pub(super) async fn run_node(
     lock(observations).directory_ids.insert(host, directory_id);
     let node = RunningNode::start(settings, opened_directory).await?;
     let (quorum, mut state) = node.quorum_and_state();
-    let router = Arc::new((node.http_context(), OnceLock::new()));
+    let router = Arc::new((node.node_context(), OnceLock::new()));
     lock(observations)
         .views
         .insert(host, NodeView { quorum, state: state.clone(), directory_id, router });

@@ -68,7 +68,6 @@ VARIABLES = [
     "| `CLUSTER_ID` | the same as `--cluster-id`; at a first start also Bitnami's `KAFKA_CLUSTER_ID` and `KAFKA_KRAFT_CLUSTER_ID` |",
     "| `RUST_LOG` | the log level; takes precedence over `yakt.log` |",
     "| `TOKIO_WORKER_THREADS` | the number of threads for the quorum, for logins, and for Kafka's clients; by default one for each two cores, at most 4 |",
-    "| `TMPDIR` | where commands keep temporary files |",
     "| `KAFKA_OPTS` | only its `-D` options are read: they name [a JAAS file](security.md#jaas-files) and set the properties in it |",
 ]
 GROUPS = [

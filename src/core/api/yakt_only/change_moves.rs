@@ -236,19 +236,18 @@ impl MovesRequest {
         Ok(intent)
     }
 
-    pub(super) fn decide(
+    /// Stores the request. A refusal by a topic policy is in the response, so that its violations are counted.
+    pub fn decide(
         &self,
         ctx: &DecisionContext<'_>,
-    ) -> Result<Decision<YaktResponse>, Refusal> {
+    ) -> Result<Decision<Result<(), Refusal>>, Refusal> {
         let mut guard = PolicyGuard::of(ctx);
         let mut records = Vec::new();
         if let MovesAction::ChangeReplicationFactor { topics, factor, .. } = &self.action {
             self.intent(ctx.image)?;
             if let Err(refusal) = check_replication_factor(ctx, &mut guard, topics, *factor) {
-                return Ok(guard.save_unless_validate_only(
-                    self.is_dry_run,
-                    Decision::answer(YaktResponse::refused(&refusal)),
-                ));
+                return Ok(guard
+                    .save_unless_validate_only(self.is_dry_run, Decision::answer(Err(refusal))));
             }
             let names: BTreeSet<_> = topics.iter().collect();
             for name in names {
@@ -256,13 +255,13 @@ impl MovesRequest {
             }
         }
         if self.is_dry_run || self.is_read() {
-            return Ok(Decision::answer(YaktResponse::Nothing));
+            return Ok(Decision::answer(Ok(())));
         }
         records.extend(self.intent(ctx.image)?.records(ctx.image));
         if let Some(rate) = self.throttle.filter(|_| move_throttles::has_rates(ctx.image)) {
             records.extend(move_throttles::set_rates(ctx.image, rate));
         }
-        Ok(guard.save_in(Decision::write(records, YaktResponse::Nothing)))
+        Ok(guard.save_in(Decision::write(records, Ok(()))))
     }
 }
 
@@ -407,5 +406,8 @@ impl AnyWriteRequest for MoveRound {
     }
     fn refuse(&self, refusal: &Refusal) -> Box<dyn AnyResponse> {
         Box::new(YaktResponse::refused(refusal))
+    }
+    fn needs_confirmation(&self) -> bool {
+        false
     }
 }

@@ -87,12 +87,10 @@ impl PolicyRequest {
         Ok(PolicyReport::of(view, Some(image_before), &image_after, listing))
     }
 
-    pub(super) fn decide(
-        &self,
-        ctx: &DecisionContext<'_>,
-    ) -> Result<Decision<YaktResponse>, Refusal> {
+    /// Stores the request.
+    pub fn decide(&self, ctx: &DecisionContext<'_>) -> Result<Decision<()>, Refusal> {
         let records = if self.is_read() { Vec::new() } else { self.policy_records(ctx)? };
-        Ok(Decision::write(records, YaktResponse::Nothing))
+        Ok(Decision::write(records, ()))
     }
 
     fn policy_records(&self, view: &ReadContext<'_>) -> Result<Vec<Record>, Refusal> {

@@ -76,8 +76,6 @@ impl YaktRequest {
             // The same permission as for changing the voters one by one.
             Self::MigrateToKafka(_) => check_cluster_permissions(view, MIGRATE_TO_KAFKA),
             Self::MoveReplicas(_) => cluster(ApiKey::AlterPartitionReassignments, Alter),
-            Self::Moves(request) => check_cluster_permissions(view, request.required_acls()),
-            Self::Policy(request) => check_cluster_permissions(view, request.required_acls()),
             Self::RestoreTopic(_) => cluster(ApiKey::CreateTopics, Alter),
             Self::RestoreScramCredential(_) => cluster(ApiKey::AlterUserScramCredentials, Alter),
             Self::CreateTopic(request) => {

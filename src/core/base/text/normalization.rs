@@ -2,72 +2,39 @@
 //! invisible characters at both ends. Files, environment variables, options and request bodies are all read
 //! with these functions, so that they accept the same input.
 
-use encoding_rs::UTF_8;
+use encoding_rs::{Encoding, UTF_8};
 
-/// The byte order mark of UTF-8.
-const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
-
-/// The bytes are not a text.
+/// A text has bytes of another encoding, such as ISO-8859-1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum InvalidText {
-    /// They contain a zero, as binary files, UTF-32 and UTF-16 without a byte order mark do.
-    #[error("it is no plain text; save it as ASCII or UTF-8")]
-    Binary,
-    /// They are in another encoding, such as ISO-8859-1.
-    #[error("it is not in UTF-8")]
-    OtherEncoding,
-}
-
-/// A decoded text without its byte order mark.
-#[derive(Debug)]
-pub struct DecodedText {
-    /// Invalid bytes are U+FFFD here. They do no harm in a comment; check each value with [`Self::check_part`].
-    pub text: String,
-    /// Whether the bytes began with a byte order mark.
-    pub has_byte_order_mark: bool,
-    has_invalid_bytes: bool,
-    is_utf_16: bool,
-}
-
-impl DecodedText {
-    /// Fails if this part of the text stands for invalid bytes.
-    pub(crate) fn check_part(&self, part: &str) -> Result<(), InvalidText> {
-        if self.has_invalid_bytes { check_not_replaced(part) } else { Ok(()) }
-    }
-
-    /// The whole text, if all of it is valid.
-    pub fn into_valid(self) -> Result<String, InvalidText> {
-        self.check_part(&self.text).map(|()| self.text)
-    }
-}
+#[error("it is not in UTF-8")]
+pub struct InvalidText;
 
 /// Decodes UTF-8, or the UTF-16 that a byte order mark announces.
-pub fn decode(bytes: &[u8]) -> Result<DecodedText, InvalidText> {
-    let (text, encoding, has_invalid_bytes) = UTF_8.decode(bytes);
-    if text.contains('\0') {
-        return Err(InvalidText::Binary);
-    }
-    let is_utf_16 = encoding != UTF_8;
-    let has_byte_order_mark = is_utf_16 || bytes.starts_with(UTF8_BOM);
-    Ok(DecodedText { text: text.into_owned(), has_byte_order_mark, has_invalid_bytes, is_utf_16 })
+pub fn decode(bytes: &[u8]) -> Result<String, InvalidText> {
+    let (text, _, has_invalid_bytes) = UTF_8.decode(bytes);
+    if has_invalid_bytes { Err(InvalidText) } else { Ok(text.into_owned()) }
+}
+
+/// Works like [`decode`], but for a file with comments, in which invalid bytes do no harm. They become U+FFFD.
+pub fn decode_lossily(bytes: &[u8]) -> String {
+    UTF_8.decode(bytes).0.into_owned()
+}
+
+pub(crate) fn has_byte_order_mark(bytes: &[u8]) -> bool {
+    Encoding::for_bom(bytes).is_some()
 }
 
 /// Decodes ISO-8859-1, as Java does for properties, or the UTF-16 that a byte order mark announces.
 pub(crate) fn decode_latin_1(bytes: &[u8]) -> Result<String, InvalidText> {
-    let decoded = decode(bytes)?;
-    if decoded.is_utf_16 {
-        return decoded.into_valid();
+    match Encoding::for_bom(bytes).unwrap_or((UTF_8, 0)) {
+        (encoding, _) if encoding != UTF_8 => decode(bytes),
+        (_, mark_length) => Ok(encoding_rs::mem::decode_latin1(&bytes[mark_length..]).into_owned()),
     }
-    Ok(encoding_rs::mem::decode_latin1(bytes.strip_prefix(UTF8_BOM).unwrap_or(bytes)).into_owned())
 }
 
-/// Fails if a text has U+FFFD, which has replaced invalid bytes, for example those of an environment variable.
+/// Fails if a value has U+FFFD, which has replaced invalid bytes of a file with comments, or of an environment variable.
 pub(crate) fn check_not_replaced(text: &str) -> Result<(), InvalidText> {
-    if text.contains(char::REPLACEMENT_CHARACTER) {
-        Err(InvalidText::OtherEncoding)
-    } else {
-        Ok(())
-    }
+    if text.contains(char::REPLACEMENT_CHARACTER) { Err(InvalidText) } else { Ok(()) }
 }
 
 /// The entries of a comma-separated list, trimmed; empty entries are skipped.
@@ -112,33 +79,23 @@ mod tests {
         #[test]
         fn all_encodings_decode_to_same_text(text in "[ -~\n\rä€😀\u{fffd}]{0,40}") {
             let with_bom = format!("\u{feff}{text}");
-            for (bytes, has_mark) in [
-                (text.clone().into_bytes(), false),
-                (encode_utf_16(&with_bom, u16::to_le_bytes), true),
-                (encode_utf_16(&with_bom, u16::to_be_bytes), true),
-                (with_bom.into_bytes(), true),
+            for bytes in [
+                text.clone().into_bytes(),
+                encode_utf_16(&with_bom, u16::to_le_bytes),
+                encode_utf_16(&with_bom, u16::to_be_bytes),
+                with_bom.into_bytes(),
             ] {
-                let decoded = decode(&bytes).unwrap();
-                prop_assert_eq!(decoded.has_byte_order_mark, has_mark);
-                prop_assert_eq!(decoded.into_valid(), Ok(text.clone()));
+                prop_assert_eq!(decode(&bytes), Ok(text.clone()));
             }
         }
     }
 
     #[test]
-    fn binary_input_is_rejected() {
-        for bytes in [&b"a\0b\0"[..], b"\0a\0b", b"ab\0", b"\xff\xfe\0\0a\0\0\0"] {
-            assert_eq!(decode(bytes).unwrap_err(), InvalidText::Binary, "{bytes:?}");
-            assert_eq!(decode_latin_1(bytes), Err(InvalidText::Binary), "{bytes:?}");
-        }
-    }
-
-    #[test]
     fn invalid_bytes_fail_only_the_parts_that_have_them() {
-        let decoded = decode(b"# f\xfcr\nkey").unwrap();
-        let results: Vec<_> = decoded.text.lines().map(|line| decoded.check_part(line)).collect();
-        assert_eq!(results, [Err(InvalidText::OtherEncoding), Ok(())]);
-        assert_eq!(decoded.into_valid(), Err(InvalidText::OtherEncoding));
+        let bytes = b"# f\xfcr\nkey";
+        let results: Vec<_> = decode_lossily(bytes).lines().map(check_not_replaced).collect();
+        assert_eq!(results, [Err(InvalidText), Ok(())]);
+        assert_eq!(decode(bytes), Err(InvalidText));
     }
 
     #[test]
@@ -147,7 +104,7 @@ mod tests {
             (&b"\xfc\x80"[..], Ok("ü\u{80}")),
             (b"\xef\xbb\xbf\xc3\xbc", Ok("Ã¼")),
             (b"\xff\xfe\xac\x20", Ok("€")),
-            (b"\xff\xfe\0\xd8", Err(InvalidText::OtherEncoding)),
+            (b"\xff\xfe\0\xd8", Err(InvalidText)),
         ] {
             assert_eq!(decode_latin_1(bytes), expected.map(str::to_owned), "{bytes:?}");
         }

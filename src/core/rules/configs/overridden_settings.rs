@@ -114,9 +114,8 @@ impl<'a> OverriddenSetting<'a> {
 /// change clears the ELR, so a complete replica would not lead when it returns. Without ELR, a
 /// higher minimum would still stop the writes to partitions that lack replicas.
 pub fn postpone_if_replicas_are_missing(advice: Explanation, image: &Image) -> Explanation {
-    // Nodes up to 0.4.0 report the command only in the text.
-    let command = advice.command.as_ref().unwrap_or(&advice.text);
-    let changes_min_isr = command.contains(&format!("-config {MIN_INSYNC_REPLICAS}"));
+    let changes_min_isr = (advice.command.as_ref())
+        .is_some_and(|command| command.contains(&format!("-config {MIN_INSYNC_REPLICAS}")));
     let are_replicas_missing = || {
         image.counts().leaderless + image.counts().under_replicated > 0
             || image.reassigning().any(|partition| !partition.elr().is_empty())

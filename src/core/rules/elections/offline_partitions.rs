@@ -292,6 +292,11 @@ pub fn logs_are_awaited() -> Refusal {
     Refusal::new(ResponseError::RequestTimedOut, "The logs of the replicas are being compared.")
 }
 
+/// Whether a decision has ended with [`logs_are_awaited`]. A decision takes no time, so no other result has that code.
+pub fn is_awaiting_logs(result: &Refusal) -> bool {
+    result.code == ResponseError::RequestTimedOut
+}
+
 /// Whether no replica of this partition without a leader may be complete. It reads only the packed row.
 pub(crate) fn may_need_comparison(view: PartitionView<'_>) -> bool {
     (view.isr_count() == 0 && view.elr().is_empty())

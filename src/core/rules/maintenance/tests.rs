@@ -14,9 +14,7 @@ use super::leader_transfer::{TransferCursor, transfer_leaders};
 use super::protected_replicas::{DeferredRemovals, ProtectedTopics};
 use super::stop_check::{AFFECTED_LISTED_MAX, StopEffect, StopReport};
 use crate::api::yakt_only::required_acls::check_cluster_permissions;
-use crate::api::yakt_only::{
-    MaintenanceAction, MaintenanceRequest, MovesAction, MovesRequest, YaktRequest,
-};
+use crate::api::yakt_only::{MaintenanceAction, MaintenanceRequest, MovesAction, MovesRequest};
 use crate::base::features::ELR_VERSION;
 use crate::base::ids::{
     BrokerId, ConfigResource, DivergedBroker, ReplicaState, Uuid, Voter, directory,
@@ -258,8 +256,8 @@ fn rebalance_gives_demoted_broker_no_leadership() {
     run_leader_transfer(&mut cluster);
     let action = MovesAction::Rebalance(Vec::new());
     let request = MovesRequest::new(action);
-    let decision = YaktRequest::Moves(request).decide(&cluster.decision_context(0)).unwrap();
-    cluster.apply_decision(decision);
+    let decision = request.decide(&cluster.decision_context(0)).unwrap();
+    cluster.apply_decision(decision).unwrap();
     let mut scheduler = MoveScheduler::default();
     for _ in 0..20 {
         cluster.advance_clocks(100);

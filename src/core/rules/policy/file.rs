@@ -18,7 +18,7 @@ const QUOTED_MAX: usize = 100;
 /// The text of a file. [`parse`] refuses invalid bytes outside of comments.
 pub fn decode(bytes: &[u8]) -> Result<String, String> {
     check_file_size(bytes.len())?;
-    Ok(normalization::decode(bytes).map_err(|error| error.to_string())?.text)
+    Ok(normalization::decode_lossily(bytes))
 }
 
 /// The entries of a valid file. The error has one line for each mistake, which begins with the number of its line.

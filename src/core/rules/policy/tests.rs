@@ -17,7 +17,7 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::report::{PolicyListing, PolicyReport};
 use super::*;
-use crate::api::yakt_only::{PolicyAction, PolicyRequest, YaktRequest};
+use crate::api::yakt_only::{PolicyAction, PolicyRequest};
 use crate::base::ids::BrokerId;
 use crate::base::ids::ConfigResource;
 use crate::health::{HealthEvidence, assess};
@@ -61,7 +61,7 @@ fn policy_request(action: PolicyAction) -> PolicyRequest {
 }
 
 fn change_policy(cluster: &mut TestCluster, action: PolicyAction) -> Result<(), String> {
-    let decision = YaktRequest::Policy(policy_request(action)).decide(&cluster.decision_context(0));
+    let decision = policy_request(action).decide(&cluster.decision_context(0));
     cluster.apply_decision(decision.map_err(|refusal| refusal.text)?);
     Ok(())
 }

@@ -22,6 +22,7 @@ use crate::format::directory_locks::{LOCK_FILE, LockedDirectory};
 use crate::format::meta_properties::compact;
 use yakt_core::base::files::{read_small_file, write_durably};
 use yakt_core::base::ids::{Epoch, Millis, Uuid, base64, parse_base64};
+use yakt_core::base::text::normalization;
 use yakt_core::image::Image;
 use yakt_core::settings::parse_properties;
 use yakt_core::settings::properties::escape;
@@ -100,8 +101,11 @@ impl Backup {
     }
 
     fn parse_manifest(text: &[u8]) -> Result<Self> {
-        let damage_message = "it is damaged: take another backup";
-        let text = std::str::from_utf8(text).context(damage_message)?;
+        let damage_message = "it is damaged: use another backup, or another copy of this one";
+        // A copy through git or another system may have changed the line ends, and nothing else.
+        let text = normalization::decode(text).context(damage_message)?;
+        let lines = text.split(['\r', '\n']).filter(|line| !line.is_empty());
+        let text: String = lines.flat_map(|line| [line, "\n"]).collect();
         let (body, checksum) = text.rsplit_once(CHECKSUM_KEY).context(damage_message)?;
         ensure!(checksum == format!("{:08x}\n", crc32c::crc32c(body.as_bytes())), damage_message);
         let properties = parse_properties(body.as_bytes())?;
@@ -499,13 +503,36 @@ mod tests {
                     .and_then(|backup| backup.expect("there").state());
                 assert!(read_result.is_err(), "{name}, byte {index}");
             }
-            fs::write(&path, &original[..original.len() - 1]).expect("written");
+            // The last line end of a manifest may be missing.
+            fs::write(&path, &original[..original.len() - 2]).expect("written");
             let read_result = Backup::read_manifest(&backup.directory)
                 .and_then(|backup| backup.expect("there").state());
             assert!(read_result.is_err(), "{name} is truncated");
             fs::write(&path, &original).expect("written");
         }
         Backup::read_manifest(&backup.directory).unwrap().unwrap().state().expect("whole again");
+    }
+
+    #[test]
+    fn manifest_opens_with_other_line_ends() {
+        let checksum = FileChecksum { bytes: 7, crc: 9 };
+        let end = SnapshotId { epoch: 1, end_offset: 5 };
+        let backup = Backup {
+            directory: PathBuf::new(),
+            cluster_id: "a\r\n".to_owned(),
+            end,
+            taken: 3,
+            epoch: 2,
+            lacks_deleted: None,
+            sessionless_brokers: Vec::new(),
+            checksum,
+        };
+        let text = backup.manifest_text();
+        let (crlf, cr) = (text.replace('\n', "\r\n"), text.replace('\n', "\r"));
+        for copy in [format!("\u{feff}{crlf}\r\n"), crlf, cr, text.trim_end().to_owned()] {
+            assert_eq!(Backup::parse_manifest(copy.as_bytes()).expect(&copy), backup);
+        }
+        assert!(Backup::parse_manifest(text.replace("offset=5", "offset=6").as_bytes()).is_err());
     }
 
     #[test]

@@ -2,10 +2,9 @@
 
 use anyhow::{Context, Result, bail, ensure};
 
-use super::SHORT_HISTORY_HINT;
 use super::deleted_topics::DeletedTopics;
 use super::fetch_cluster_state::{ChangeObserver, ClusterState, ReadFrom};
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use yakt_core::base::ids::{ConfigKind, ConfigResource, Millis, Offset, Stamp};
 use yakt_core::base::time_and_random::utc;
 use yakt_core::image::Image;
@@ -107,8 +106,8 @@ impl Comparison {
             }
         }
         bail!(
-            "the history does not have that moment: its oldest state is at offset {} ({}). Use {option} {0}, or name a \
-             backup with --from. {SHORT_HISTORY_HINT}",
+            "the history does not have that moment: its oldest state at the active controller is at offset {} ({}). Use \
+             {option} {0}, or name a backup with --from",
             oldest.offset,
             utc(oldest.time)
         )
@@ -141,8 +140,7 @@ impl LaterChanges {
         controllers: &BootstrapControllers,
         from: ReadFrom<'_>,
     ) -> Result<ClusterState> {
-        let BootstrapControllers { servers, security, .. } = controllers;
-        let state = ClusterState::read_with_observer(security, servers, from, Some(self)).await;
+        let state = ClusterState::read_with_observer(controllers, from, Some(self)).await;
         state.context("cannot read the cluster metadata")
     }
 

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use super::fetch_cluster_state::{ChangeObserver, ClusterState, ReadFrom};
 use super::stop_effects::StopEffects;
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use yakt_core::base::ids::{
     BrokerId, ConfigResource, Millis, PartitionIndex, Stamp, TopicId, base64,
 };
@@ -100,14 +100,13 @@ impl DeletedTopics {
     }
 
     async fn read_with_deletions(
-        BootstrapControllers { servers, security, .. }: &BootstrapControllers,
+        controllers: &BootstrapControllers,
         selected_topics: BTreeSet<String>,
         from: ReadFrom<'_>,
     ) -> Result<(ClusterState, Self)> {
         let mut deleted_topics = Self { selected_topics: Some(selected_topics), ..Self::default() };
         let state =
-            ClusterState::read_with_observer(security, servers, from, Some(&mut deleted_topics))
-                .await;
+            ClusterState::read_with_observer(controllers, from, Some(&mut deleted_topics)).await;
         let state = state.context("cannot read the cluster metadata")?;
         deleted_topics.note_last_state(&state.image);
         Ok((state, deleted_topics))

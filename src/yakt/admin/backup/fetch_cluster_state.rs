@@ -1,33 +1,25 @@
-//! Reads the metadata of a running quorum into memory, with the requests that brokers use: Fetch and FetchSnapshot.
+//! Reads the metadata of a running quorum into memory. It holds secrets, so nothing is written to a disk.
 //!
-//! There is one request at a time. A caller that has an earlier state gets only what was written since.
+//! A caller that has an earlier state gets only what was written since.
 
-use std::io::Seek;
-use std::time::Duration;
-
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Error, Result, ensure};
 use bytes::Bytes;
 use kafka_protocol::messages::DescribeClusterRequest;
-use tokio::time::{Instant, sleep};
 
-use crate::client::log_fetcher;
-use crate::client::log_fetcher::{FetchedNext, LeaderConnection};
+use crate::client::bootstrap_controllers::BootstrapControllers;
+use crate::client::error_code::ErrorResponse;
+use crate::client::followed_state::FollowedState;
+use crate::client::leader_search::NoAnswer;
+use crate::client::log_fetcher::LeaderConnection;
+use crate::client::quorum_follower::{CannotFollow, FollowedLog, QuorumFollower, cannot_apply};
 use crate::feed::fetch::HISTORY_READER;
-use crate::feed::snapshot_file;
 use crate::feed::snapshot_file::SnapshotId;
-use crate::security::ConnectionSecurity;
 use yakt_core::api::describe_cluster::{CONTROLLERS, SESSIONLESS_BROKERS_TAG};
 use yakt_core::base::files::create_anonymous_file;
-use yakt_core::base::ids::{Epoch, NO_BROKER, Offset, Uuid};
+use yakt_core::base::ids::{Epoch, Uuid};
+use yakt_core::base::refusal::Refusal;
 use yakt_core::image::Image;
 use yakt_core::records::batch::Batch;
-
-/// Longest wait for a leader that knows its high watermark, from the first failure. A download may take any time.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Interval between searches for a leader.
-const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// A leader that sends nothing new this many times in a row does not have the state that was read so far.
-const EMPTY_RESPONSES_MAX: usize = 3;
 
 /// A committed state.
 #[derive(Clone, Debug)]
@@ -67,165 +59,151 @@ impl ClusterState {
     /// Reads what the quorum of these controllers has committed. It continues from `known_state` if that is an
     /// earlier state of the same cluster.
     pub(crate) async fn read(
-        security: &ConnectionSecurity,
-        servers: &[(String, u16)],
+        controllers: &BootstrapControllers,
         known_state: Option<Self>,
     ) -> Result<Self> {
         let from = known_state.as_ref().map_or(ReadFrom::Newest, ReadFrom::Known);
-        Self::read_with_observer(security, servers, from, None).await
+        Self::read_with_observer(controllers, from, None).await
     }
 
     /// Works like `read`, with an observer of the changes.
     pub(crate) async fn read_with_observer(
-        security: &ConnectionSecurity,
-        servers: &[(String, u16)],
+        controllers: &BootstrapControllers,
         from: ReadFrom<'_>,
-        mut observer: Option<&mut (dyn ChangeObserver + Send + 'static)>,
+        observer: Option<&mut (dyn ChangeObserver + Send + 'static)>,
     ) -> Result<Self> {
-        let mut first_failure = None;
-        loop {
-            let last_error = match LeaderConnection::connect_to_leader(security, servers).await {
-                Ok(Some(leader)) => {
-                    match ClusterStateReader::read_committed(leader, from, observer.as_deref_mut())
-                        .await
-                    {
-                        Ok(state) => return Ok(state),
-                        Err(error) => error,
-                    }
-                }
-                Ok(None) => anyhow!("no controller leads"),
-                // No controller answers at all, so this is not an election.
-                Err(error) => return Err(error),
-            };
-            let failed_at = *first_failure.get_or_insert_with(Instant::now);
-            if failed_at.elapsed() >= WAIT_TIMEOUT || last_error.is::<FatalError>() {
-                return Err(last_error);
+        let mut follower = QuorumFollower::new(controllers);
+        let mut log = LogInMemory { observer, needs_cluster_id: true, ..LogInMemory::default() };
+        match from {
+            ReadFrom::Newest => {}
+            ReadFrom::Oldest => follower.consumer = HISTORY_READER,
+            ReadFrom::Known(known_state) => {
+                log.cluster_id = Some(known_state.cluster_id.clone());
+                log.state.image = known_state.image.clone();
             }
-            sleep(LEADER_POLL_INTERVAL).await;
         }
+        log.observer.iter_mut().for_each(|observer| observer.reset());
+        let mut leader = Box::pin(follower.catch_up(&mut log)).await?;
+        // An unfinished metadata transaction is left out.
+        let mut image = log.state.image.visible().clone();
+        image.restore_sessionless_marks(&fetch_sessionless_brokers(&mut leader).await?);
+        let cluster_id = log.cluster_id.expect("each connection begins with the cluster id");
+        Ok(Self { cluster_id, epoch: leader.epoch, image })
     }
 }
 
-/// An error that any other leader would return as well.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct FatalError(String);
+/// The log of a leader from its newest snapshot on, or from its beginning.
+pub(crate) struct FetchedMetadata {
+    /// The state before the batches.
+    pub(crate) first_state: Image,
+    pub(crate) batches: Vec<Batch>,
+    pub(crate) last_state: Image,
+}
 
-/// The state that was read from a leader so far.
-struct ClusterStateReader<'a> {
+impl FetchedMetadata {
+    /// A state without the log before it.
+    pub(crate) fn of_state(image: Image) -> Self {
+        Self { first_state: image.clone(), batches: Vec::new(), last_state: image }
+    }
+
+    /// Reads what these controllers have committed. Without `keeps_batches`, only the last state stays in memory.
+    pub(crate) async fn read(
+        controllers: &BootstrapControllers,
+        keeps_batches: bool,
+    ) -> Result<Self> {
+        let copy = keeps_batches.then(|| Self::of_state(Image::default()));
+        let mut log = LogInMemory { copy, ..LogInMemory::default() };
+        Box::pin(QuorumFollower::new(controllers).catch_up(&mut log)).await?;
+        Ok(match log.copy {
+            Some(copy) => Self { last_state: log.state.image, ..copy },
+            None => Self::of_state(log.state.image),
+        })
+    }
+}
+
+/// What was read so far.
+#[derive(Default)]
+struct LogInMemory<'a> {
+    state: FollowedState,
     observer: Option<&'a mut (dyn ChangeObserver + Send + 'static)>,
-    image: Image,
-    /// The first known high watermark. Reading ends there.
-    target_offset: Option<Offset>,
-    /// Number of responses in a row without new records.
-    empty_response_count: usize,
+    copy: Option<FetchedMetadata>,
+    /// Apache's controllers tell the id only to a user with Alter on the cluster.
+    needs_cluster_id: bool,
+    cluster_id: Option<String>,
 }
 
-impl<'a> ClusterStateReader<'a> {
-    /// Reads what this leader has committed.
-    async fn read_committed(
-        mut leader: LeaderConnection,
-        from: ReadFrom<'_>,
-        observer: Option<&'a mut (dyn ChangeObserver + Send + 'static)>,
-    ) -> Result<ClusterState> {
-        let (consumer, known_state) = match from {
-            ReadFrom::Newest => (NO_BROKER, None),
-            ReadFrom::Oldest => (HISTORY_READER, None),
-            ReadFrom::Known(known_state) => (NO_BROKER, Some(known_state)),
-        };
-        let cluster_id = leader.cluster_id().await?;
-        if let Some(foreign_state) =
-            known_state.filter(|known_state| known_state.cluster_id != cluster_id)
-        {
-            return Err(FatalError(format!(
-                "it is cluster {cluster_id}, not {}",
-                foreign_state.cluster_id
-            ))
-            .into());
-        }
-        let mut reader = Self {
-            observer,
-            image: Image::default(),
-            target_offset: None,
-            empty_response_count: 0,
-        };
-        reader.continue_from_image(
-            known_state.map(|known_state| known_state.image.clone()).unwrap_or_default(),
-        );
-        let epoch = leader.epoch;
-        loop {
-            let Self { image, .. } = &reader;
-            let end = SnapshotId { epoch: image.last_epoch(), end_offset: image.end_offset() };
-            let response =
-                log_fetcher::fetch_as_consumer(consumer, &mut leader.connection, epoch, end)
-                    .await?;
-            match response.outcome {
-                FetchedNext::Diverging => reader.continue_from_image(Image::default()),
-                FetchedNext::Snapshot(id) => {
-                    let image =
-                        load_snapshot(&mut leader, id).await.context("the leader's snapshot")?;
-                    reader.continue_from_image(image);
-                }
-                FetchedNext::Batches(batches) => {
-                    if reader.apply_committed_batches(response.high_watermark, &batches)? {
-                        // An unfinished metadata transaction is left out.
-                        let mut image = reader.image.visible().clone();
-                        image.restore_sessionless_marks(
-                            &fetch_sessionless_brokers(&mut leader).await?,
-                        );
-                        return Ok(ClusterState { cluster_id, epoch, image });
-                    }
-                }
-            }
-        }
-    }
-
-    fn continue_from_image(&mut self, image: Image) {
-        self.image = image;
-        if let Some(observer) = &mut self.observer {
-            observer.reset();
-        }
-    }
-
-    /// Applies those of these batches that are committed. Returns whether the state is complete.
-    fn apply_committed_batches(
-        &mut self,
-        high_watermark: Offset,
-        batches: &[Batch],
-    ) -> Result<bool> {
-        let offset_before = self.image.end_offset();
-        for batch in batches.iter().take_while(|batch| batch.next_offset() <= high_watermark) {
-            let observer_and_image =
-                self.observer.as_mut().map(|observer| (observer, self.image.clone()));
-            let apply_result = self.image.apply_batch(batch, &[]);
-            apply_result.with_context(|| format!("the batch at {}", batch.base_offset()))?;
-            if let Some((observer, image_before)) = observer_and_image {
-                observer.on_batch(&image_before, &self.image);
-                observer.on_records(batch, &self.image)?;
-            }
-        }
-        let end = self.image.end_offset();
-        if high_watermark >= 0 && end >= *self.target_offset.get_or_insert(high_watermark) {
-            return Ok(true);
-        }
-        self.empty_response_count =
-            if end > offset_before { 0 } else { self.empty_response_count + 1 };
-        if self.empty_response_count >= EMPTY_RESPONSES_MAX {
-            // A new leader answers like this, and one whose log lacks the state that was read so far.
-            ensure!(end > 0, "it returned no high watermark");
-            self.empty_response_count = 0;
-            self.continue_from_image(Image::default());
-        }
-        Ok(false)
+impl LogInMemory<'_> {
+    fn continue_from(&mut self, state: FollowedState) {
+        self.observer.iter_mut().for_each(|observer| observer.reset());
+        self.copy
+            .iter_mut()
+            .for_each(|copy| *copy = FetchedMetadata::of_state(state.image.clone()));
+        self.state = state;
     }
 }
+
+impl FollowedLog for LogInMemory<'_> {
+    fn end(&self) -> SnapshotId {
+        self.state.end()
+    }
+
+    async fn prepare(&mut self, leader: &mut LeaderConnection, is_new: bool) -> Result<()> {
+        if is_new && self.needs_cluster_id {
+            let id = leader.cluster_id().await?;
+            let known_id = self.cluster_id.get_or_insert_with(|| id.clone());
+            ensure!(*known_id == id, OtherCluster(id, known_id.clone()));
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, batches: Vec<Batch>) -> Result<()> {
+        for batch in &batches {
+            // A clone makes the next batch copy what it changes.
+            let image_before = self.observer.is_some().then(|| self.state.image.clone());
+            let apply_result = self.state.apply_batch(batch);
+            apply_result.map_err(|error| cannot_apply(batch.base_offset(), &error))?;
+            if let Some((observer, image_before)) = self.observer.as_mut().zip(image_before) {
+                observer.on_batch(&image_before, &self.state.image);
+                observer.on_records(batch, &self.state.image)?;
+            }
+        }
+        if let Some(copy) = &mut self.copy {
+            copy.batches.extend(batches);
+        }
+        Ok(())
+    }
+
+    async fn load_snapshot(&mut self, leader: &mut LeaderConnection, id: SnapshotId) -> Result<()> {
+        let (mut file, path) = create_anonymous_file()?;
+        let state = FollowedState::download(leader, id, (&mut file, &path)).await?;
+        self.continue_from(state);
+        Ok(())
+    }
+
+    fn on_divergence(&mut self) -> Result<()> {
+        self.continue_from(FollowedState::default());
+        Ok(())
+    }
+
+    fn should_repeat(&mut self, error: &Error) -> bool {
+        // If no controller answers at all, this is not an election.
+        let is_final = error.is::<NoAnswer>() || error.is::<CannotFollow>();
+        let is_refused = error.is::<OtherCluster>() || error.is::<Refusal>();
+        !(is_final || is_refused || ErrorResponse::is_permanent(error))
+    }
+}
+
+/// The leader belongs to the first cluster, and the known state to the second.
+#[derive(Debug, thiserror::Error)]
+#[error("it is cluster {0}, not {1}")]
+struct OtherCluster(String, String);
 
 /// The incarnation ids of the brokers that were registered over HTTP. Kafka's controllers name none.
 async fn fetch_sessionless_brokers(leader: &mut LeaderConnection) -> Result<Vec<Uuid>> {
     let request = DescribeClusterRequest::default()
         .with_endpoint_type(CONTROLLERS)
         .with_unknown_tagged_field(SESSIONLESS_BROKERS_TAG, Bytes::new());
-    let response = leader.connection.send(&request, 1).await?;
+    let response = leader.connection.send(1, &request).await?;
     ensure!(
         response.error_code == 0,
         "DescribeCluster failed with error code {}",
@@ -233,52 +211,4 @@ async fn fetch_sessionless_brokers(leader: &mut LeaderConnection) -> Result<Vec<
     );
     let field = response.unknown_tagged_fields.get(&SESSIONLESS_BROKERS_TAG);
     field.into_iter().flat_map(|ids| ids.chunks(16)).map(|id| Ok(Uuid::from_slice(id)?)).collect()
-}
-
-/// Reads a snapshot of the leader. It is kept in memory only, because it holds secrets.
-async fn load_snapshot(leader: &mut LeaderConnection, id: SnapshotId) -> Result<Image> {
-    let (mut file, path) = create_anonymous_file()?;
-    log_fetcher::download_snapshot(&mut leader.connection, leader.epoch, id, &mut file).await?;
-    file.rewind()?;
-    snapshot_file::load(&path, id, None)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use yakt_core::records::{FeatureLevelRecord, Record};
-
-    #[test]
-    fn only_committed_batches_are_applied() {
-        let batch = |offset| {
-            let level =
-                FeatureLevelRecord { name: "metadata.version".to_owned(), feature_level: 25 };
-            Batch::build(offset, 1, 0, 25, &[Record::from(level)]).expect("a batch")
-        };
-        let new_reader = || ClusterStateReader {
-            observer: None,
-            image: Image::default(),
-            target_offset: None,
-            empty_response_count: 0,
-        };
-        let mut reader = new_reader();
-        assert!(reader.apply_committed_batches(1, &[batch(0), batch(1)]).expect("valid"));
-        assert_eq!(reader.image.end_offset(), 1);
-        // A new leader sends records before it knows the high watermark.
-        let mut reader = new_reader();
-        assert!(!reader.apply_committed_batches(-1, &[batch(0)]).expect("valid"));
-        assert!(!reader.apply_committed_batches(2, &[batch(0)]).expect("valid"));
-        assert!(reader.apply_committed_batches(3, &[batch(1), batch(2)]).expect("valid"));
-        // A leader that has nothing after the known state has a different log.
-        assert!(
-            !reader.apply_committed_batches(-1, &[]).expect("valid")
-                && !reader.apply_committed_batches(-1, &[]).expect("valid")
-        );
-        assert!(!reader.apply_committed_batches(-1, &[]).expect("valid"));
-        assert_eq!(reader.image.end_offset(), 0);
-        let error = (0..EMPTY_RESPONSES_MAX)
-            .map(|_| reader.apply_committed_batches(-1, &[]))
-            .find_map(Result::err);
-        assert!(error.is_some());
-    }
 }

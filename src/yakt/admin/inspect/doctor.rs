@@ -23,8 +23,8 @@ use tokio::time::{Instant, timeout};
 
 use super::status;
 use crate::admin::backup::fetch_cluster_state::ClusterState;
+use crate::client::bootstrap_controllers::{self, BootstrapControllers};
 use crate::client::broker_files::BrokerFileCache;
-use crate::client::kafka_client;
 use crate::client::kafka_client::KafkaClient;
 use crate::format::meta_properties::MetaProperties;
 use crate::format::nearby::NearbyLog;
@@ -192,7 +192,8 @@ async fn read_metadata(
         return Err("no controller answers. Repeat this when the cluster runs".to_owned());
     }
     let seconds = METADATA_TIMEOUT.as_secs();
-    timeout(METADATA_TIMEOUT, ClusterState::read(security, controllers, None))
+    let controllers = BootstrapControllers::new(controllers.to_vec(), security.clone());
+    timeout(METADATA_TIMEOUT, ClusterState::read(&controllers, None))
         .await
         .map_err(|_| format!("the metadata was not read within {seconds} seconds"))?
         .map_err(|error| format!("the metadata cannot be read: {error:#}"))
@@ -544,7 +545,7 @@ async fn check_peers(
     meta: Option<&MetaProperties>,
 ) -> Vec<(String, u16)> {
     const CATEGORY: &str = "controller";
-    let (local_host, local_port) = kafka_client::local_address(settings);
+    let (local_host, local_port) = bootstrap_controllers::local_address(settings);
     let voters = settings.controller_quorum_voters.iter();
     let voters = voters
         .filter(|voter| voter.0 != settings.node_id)
@@ -619,7 +620,7 @@ fn own_addresses(settings: &Settings) -> Vec<(String, u16)> {
     let voters =
         settings.controller_quorum_voters.iter().filter(|voter| voter.0 == settings.node_id);
     let advertised = settings.advertised_listeners.iter().map(|it| (it.host.clone(), it.port));
-    let mut addresses = vec![kafka_client::local_address(settings)];
+    let mut addresses = vec![bootstrap_controllers::local_address(settings)];
     addresses.extend(voters.map(|(_, host, port)| (host.clone(), *port)).chain(advertised));
     addresses.dedup();
     addresses

@@ -7,29 +7,28 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `quorum_follower` | fetches the committed records, and applies them |
-//! | `observed_state` | the image that follows from them |
+//! | `quorum_observer` | applies the committed records, and lets the leader confirm the state |
 //! | `observer_publisher` | the `PublishedState` of an observer, and its age |
 //! | `observer_directory` | the directory of `yakt observe`: its owner, snapshots, gaps |
 //! | `observed_log` | the segments in it, as the history for HTTP |
 
 mod observed_log;
-mod observed_state;
 mod observer_directory;
 mod observer_publisher;
-mod quorum_follower;
+mod quorum_observer;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
 
 pub(crate) use self::observer_directory::ObserverDirectory;
-use self::quorum_follower::NoLeader;
-pub(crate) use self::quorum_follower::QuorumFollower;
+pub(crate) use self::quorum_observer::QuorumObserver;
 use super::status::{ClusterStatus, QuorumStatus, VoterStatus};
-use crate::client::kafka_client::{BootstrapControllers, read_properties};
-use crate::client::quorum_description::{HostAndPort, voter_address};
+use crate::client::bootstrap_controllers::BootstrapControllers;
+use crate::client::leader_search::NoLeader;
+use crate::client::properties_file::read_properties;
+use crate::client::quorum_description::voter_address;
 use crate::controller::leader_router::LeaderRouter;
 use crate::controller::read_context::view;
 use crate::feed::PublishedState;
@@ -37,7 +36,6 @@ use crate::node::observer::start_read_only_router;
 use yakt_core::base::ids::{NO_BROKER, Voter};
 use yakt_core::base::locks::lock;
 use yakt_core::health::{self, HealthAssessment, HealthEvidence};
-use yakt_core::image::Image;
 use yakt_core::rules::Caller;
 use yakt_core::rules::configs::MIN_INSYNC_REPLICAS;
 use yakt_core::settings::NodeIdentity;
@@ -46,9 +44,6 @@ use yakt_core::settings::{LOG_COMPARISON_KEY, Settings};
 
 /// Stands for the cluster id where the controllers do not tell it.
 pub(crate) const UNKNOWN_CLUSTER_ID: &str = "unknown";
-
-/// The state that this process has read last, with the addresses. A command that waits fetches only what is new.
-static LAST_STATE: Mutex<Option<(Vec<HostAndPort>, Image)>> = Mutex::new(None);
 
 /// The keys of a properties file that apply to what is read, too: the log does not have their values.
 const INHERITED_KEYS: [&str; 2] = [MIN_INSYNC_REPLICAS, "unclean.leader.election.enable"];
@@ -98,15 +93,13 @@ pub(crate) async fn ask_read_only_controller<T>(
         error = follower.follow() => Err(error),
         () = publisher.watch_age() => unreachable!("it has no end"),
     };
-    *lock(&LAST_STATE) = Some((controllers.servers.clone(), follower.image().clone()));
+    *lock(&controllers.last_state) = Some(follower.image().clone());
     result
 }
 
-fn follower_after_last_state(controllers: &BootstrapControllers) -> Box<QuorumFollower> {
-    let last_state =
-        lock(&LAST_STATE).take().filter(|(servers, _)| *servers == controllers.servers);
-    let image = last_state.map(|(_, image)| image).unwrap_or_default();
-    Box::new(QuorumFollower::in_memory(controllers, image))
+fn follower_after_last_state(controllers: &BootstrapControllers) -> Box<QuorumObserver> {
+    let image = lock(&controllers.last_state).take().unwrap_or_default();
+    Box::new(QuorumObserver::in_memory(controllers, image))
 }
 
 /// The status of a cluster from its log. Without a leader, only that is known.
@@ -114,7 +107,7 @@ pub(super) async fn status_from_log(controllers: &BootstrapControllers) -> Resul
     let mut follower = follower_after_last_state(controllers);
     let result = follower.catch_up().await;
     if result.is_ok() {
-        *lock(&LAST_STATE) = Some((controllers.servers.clone(), follower.image().clone()));
+        *lock(&controllers.last_state) = Some(follower.image().clone());
     }
     let (state, report) = (follower.publisher().current_state(), follower.publisher().report());
     let cluster_id = controllers.cluster_id_if_allowed().await.ok().flatten();

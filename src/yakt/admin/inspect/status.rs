@@ -1,6 +1,7 @@
 //! The state of a cluster, as its controllers describe it.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use bytes::Bytes;
@@ -16,18 +17,19 @@ use tokio::time::{Instant, timeout_at};
 
 use super::observe::status_from_log;
 use super::probe_voters::PROBE_TIMEOUT;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::client::http_client::HttpClient;
-use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
+use crate::client::kafka_client::{HostAndPort, KafkaClient};
+use crate::client::leader_search::{LeaderAnswer, find_leader};
 use crate::controller::cluster_health_monitor::{
     self, ControllerVersions, DESCRIBE_QUORUM_VERSION, HEALTH_TAG, HealthAnswer, VoterAddresses,
     wait_for_evidence,
 };
-use crate::security::ConnectionSecurity;
 use crate::system::build_info::TOO_OLD;
 use yakt_core::api::{COUNTS_TAG, decode_counts};
 use yakt_core::base::ids::{BrokerId, Epoch, Millis, NO_BROKER, Offset};
 use yakt_core::health::{
-    HealthAssessment, ProblemKind, RemedyAction, correct_advice_for_moved_controller,
+    HealthAssessment, NoteKind, ProblemKind, RemedyAction, correct_advice_for_moved_controller,
 };
 use yakt_core::observations::observer_report::ObserverReport;
 use yakt_core::settings::listeners::join;
@@ -127,7 +129,7 @@ pub(crate) async fn status(controllers: &BootstrapControllers) -> Result<Cluster
 pub(super) async fn status_from_yakt(
     controllers: &BootstrapControllers,
 ) -> Result<Option<ClusterStatus>> {
-    let status = controllers.send_to_any_controller(async |mut client| {
+    let status = controllers.send_to_any_controller(async |client| {
         if client.is_apache_controller().await? {
             return Ok(None);
         }
@@ -163,14 +165,14 @@ async fn status_of_other_node(
     });
     let mut clients = attempts.collect::<FuturesUnordered<_>>().filter_map(std::future::ready);
     let (deadline, mut leaderless_clients) = (Instant::now() + PROBE_TIMEOUT, Vec::new());
-    while let Ok(Some((client, has_leader))) = timeout_at(deadline, clients.next()).await {
+    while let Ok(Some((mut client, has_leader))) = timeout_at(deadline, clients.next()).await {
         if has_leader {
-            return fetch_status(client, controllers).await.ok();
+            return fetch_status(&mut client, controllers).await.ok();
         }
         leaderless_clients.extend(status.refers_to_other_node().then_some(client));
     }
-    for client in leaderless_clients {
-        if let Ok(other) = fetch_status(client, controllers).await
+    for mut client in leaderless_clients {
+        if let Ok(other) = fetch_status(&mut client, controllers).await
             && !other.refers_to_other_node()
         {
             return Some(other);
@@ -237,7 +239,10 @@ pub(crate) async fn status_over_http(client: &HttpClient) -> Result<ClusterStatu
     };
     let broker = |broker: &Value| Ok((id(broker)?, broker["fenced"] == true));
     let health = client.request_json(Method::GET, "/v1/health").await.context(UNKNOWN_HEALTH)?;
+    let notes = list(&health, "notes");
+    let notes = notes.iter().filter_map(Value::as_str).map(|it| NoteKind::Unknown.with_text(it));
     let health = serde_json::from_value(health).context(UNKNOWN_HEALTH)?;
+    let health = HealthAssessment { notes: notes.collect(), ..health };
     let status = ClusterStatus {
         cluster_id: cluster["cluster_id"].as_str().unwrap_or_default().to_owned(),
         quorum,
@@ -252,8 +257,8 @@ pub(crate) async fn status_over_http(client: &HttpClient) -> Result<ClusterStatu
 }
 
 async fn fetch_status(
-    mut client: KafkaClient,
-    BootstrapControllers { servers, security, .. }: &BootstrapControllers,
+    client: &mut KafkaClient,
+    controllers: &BootstrapControllers,
 ) -> Result<ClusterStatus> {
     let (cluster_id, leader) = client.describe_cluster().await?;
     let mut status = ClusterStatus { cluster_id, ..ClusterStatus::default() };
@@ -261,15 +266,14 @@ async fn fetch_status(
         Some(leader) => {
             let started_at = Instant::now();
             loop {
-                let (quorum, health) =
-                    describe_at_leader(security, &mut client, &leader, servers).await?;
+                let (quorum, health) = describe_at_leader(controllers, client, &leader).await?;
                 status.quorum = Some(quorum);
                 if !wait_for_evidence(health.as_ref().map(|it| &it.assessment), started_at).await {
                     break health;
                 }
             }
         }
-        None => describe_quorum_and_health(&mut client).await?.1,
+        None => describe_quorum_and_health(client).await?.1,
     };
     let voters = status.quorum.iter().flat_map(|voter| &voter.voters).map(|voter| voter.id);
     let voters: Vec<BrokerId> = voters.collect();
@@ -279,7 +283,7 @@ async fn fetch_status(
     // If no broker is alive, the response names a controller in place of the brokers.
     let brokers = brokers.brokers.iter().filter(|broker| !voters.contains(&broker.broker_id));
     status.brokers = brokers.map(|broker| (broker.broker_id, broker.is_fenced)).collect();
-    count_partitions(&mut client, &mut status).await?;
+    count_partitions(client, &mut status).await?;
     let HealthAnswer { assessment, versions, voters, .. } =
         health.with_context(|| format!("{UNKNOWN_HEALTH}: the controller {TOO_OLD}"))?;
     Ok(ClusterStatus { versions, voters, ..status }.with_health(assessment))
@@ -288,26 +292,23 @@ async fn fetch_status(
 /// Asks the leader, because only it knows the positions of the voters. Also tries the other addresses,
 /// because the one that the leader advertises may not work from here.
 async fn describe_at_leader(
-    security: &ConnectionSecurity,
+    controllers: &BootstrapControllers,
     client: &mut KafkaClient,
-    leader: &(String, u16),
-    servers: &[(String, u16)],
+    leader: &HostAndPort,
 ) -> Result<(QuorumStatus, Option<HealthAnswer>)> {
     if let (Some(quorum), health) = describe_quorum_and_health(client).await? {
         return Ok((quorum, health));
     }
-    let mut last_error = anyhow!("no active controller among the given addresses");
-    for server in [leader].into_iter().chain(servers) {
-        let attempt = async {
-            describe_quorum_and_health(&mut KafkaClient::connect(security, server).await?).await
-        };
-        match attempt.await {
-            Ok((Some(quorum), health)) => return Ok((quorum, health)),
-            Ok((None, _)) => {}
-            Err(error) => last_error = error,
-        }
-    }
-    Err(last_error.context(format!("the leader, {}, does not answer", join(&leader.0, leader.1))))
+    let ask = async |client: &mut KafkaClient| {
+        Ok(match describe_quorum_and_health(client).await? {
+            (Some(quorum), health) => LeaderAnswer::Final((quorum, health)),
+            (None, _) => LeaderAnswer::NotLeader(None),
+        })
+    };
+    let servers = [leader].into_iter().chain(&controllers.servers).cloned().collect();
+    let answer = find_leader(&controllers.security, servers, Duration::ZERO, ask).await;
+    let context = || format!("the leader, {}, does not answer", join(&leader.0, leader.1));
+    Ok(answer.with_context(context)?.1)
 }
 
 /// The quorum as this node describes it; `None`: it is not the leader.

@@ -32,7 +32,7 @@ pub(crate) struct KafkaLog {
     newest_snapshot: Option<SnapshotId>,
     /// Sorted by the offset of their first record.
     segments: Vec<(Offset, PathBuf)>,
-    /// The start of each epoch after `beginning`, once the whole log was read.
+    /// The start of each epoch after `start_snapshot`, once the whole log was read.
     epoch_starts: Vec<EpochStart>,
     /// Of a backup: the incarnation ids of the sessionless brokers in its snapshot.
     pub(super) sessionless_brokers: Vec<Uuid>,

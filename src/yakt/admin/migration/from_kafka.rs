@@ -10,6 +10,7 @@ use crate::admin::log_files::import::{
     ImportedLog, replaced_controller_addresses, write_imported_log,
 };
 use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::client::detect_yakt_leader::find_yakt_leader;
 use crate::feed::copied_log_end;
 use crate::feed::metadata_log::EpochEnd;
@@ -53,13 +54,13 @@ pub(crate) async fn check_no_yakt_controller(
     // The directories can be migrated before the keys of this node are in place.
     if let Ok(security) = ConnectionSecurity::load(settings)
         && let Some(((host, port), quorum)) =
-            find_yakt_leader(&security, &servers, cluster_id).await
+            find_yakt_leader(&BootstrapControllers::new(servers, security), cluster_id).await
         && Some(quorum.epoch) != followed_epoch
     {
         bail!(
             "YAKt's controller at {} has cluster {cluster_id} already, with node {} as its leader. yakt take-over runs on one node \
              only: start this node with that cluster id, and it joins. If that quorum lacks your topics, stop it first",
-            join(host, *port),
+            join(&host, port),
             quorum.leader.0
         );
     }

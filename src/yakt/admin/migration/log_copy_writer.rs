@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use crate::admin::log_files::kafka_quorum_state;
+use crate::client::kafka_client::KafkaClient;
 use crate::client::log_fetcher;
 use crate::client::log_fetcher::FetchedNext;
-use crate::client::single_controller_connection::ControllerConnection;
 use crate::feed::snapshot_file::SnapshotId;
 use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
 use crate::format::directory_locks::LockedDirectory;
@@ -117,7 +117,7 @@ impl LogCopyWriter {
     /// Fetches what comes next from the leader of this epoch, and stores it.
     pub(super) async fn fetch_and_append(
         &mut self,
-        leader: &mut ControllerConnection,
+        leader: &mut KafkaClient,
         epoch: Epoch,
     ) -> Result<FetchProgress> {
         let response = log_fetcher::fetch_log(leader, epoch, self.log_end).await?;

@@ -17,12 +17,11 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::log_copy_writer::{FetchProgress, LogCopyWriter};
-use super::supported_clusters::find_outdated_controller;
+use crate::client::kafka_client::{HostAndPort, KafkaClient};
 use crate::client::log_fetcher;
 use crate::client::quorum_description::{
-    HostAndPort, QuorumDescription, fetch_quorum_description, voter_address,
+    QuorumDescription, fetch_quorum_description, voter_address,
 };
-use crate::client::single_controller_connection::ControllerConnection;
 use crate::security::ConnectionSecurity;
 use yakt_core::base::ids::{BrokerId, Voter};
 use yakt_core::settings::listeners::join;
@@ -61,12 +60,7 @@ impl<'a> LogFollower<'a> {
         writer: LogCopyWriter,
         on_progress: &'a dyn Fn(&str),
     ) -> Result<Self> {
-        let quorum = match fetch_quorum_description(security, servers).await {
-            Ok(quorum) => quorum,
-            Err(error) => {
-                return Err(find_outdated_controller(security, servers).await.unwrap_or(error));
-            }
-        };
+        let quorum = fetch_quorum_description(security, servers).await?;
         let inactive_voters = quorum.inactive_voters.iter().copied().collect();
         let reached_voters = BTreeSet::new();
         let follower = Self {
@@ -79,7 +73,7 @@ impl<'a> LogFollower<'a> {
             inactive_voters,
             on_progress,
         };
-        let mut leader = ControllerConnection::open(security, &follower.leader_address()?).await?;
+        let mut leader = follower.connect_to_leader().await?;
         let cluster_id = log_fetcher::fetch_cluster_id(&mut leader).await?;
         follower.writer.write_meta_properties(cluster_id, follower.quorum.leader)?;
         Ok(follower)
@@ -88,7 +82,7 @@ impl<'a> LogFollower<'a> {
     /// Returns when the copy has everything that the leader had committed at its last response. An empty response
     /// alone would not do: a busy leader never sends one.
     pub(crate) async fn catch_up(&mut self) -> Result<()> {
-        let mut leader = ControllerConnection::open(self.security, &self.leader_address()?).await?;
+        let mut leader = self.connect_to_leader().await?;
         while self.writer.fetch_and_append(&mut leader, self.quorum.epoch).await?
             != FetchProgress::CaughtUp
             && !self.writer.has_committed_records()
@@ -163,7 +157,7 @@ impl<'a> LogFollower<'a> {
 
     /// Copies the leader's log for as long as it leads.
     async fn follow_leader(&mut self, is_complete: &mut bool) -> Result<()> {
-        let mut leader = ControllerConnection::open(self.security, &self.leader_address()?).await?;
+        let mut leader = self.connect_to_leader().await?;
         let mut last_progress = Instant::now();
         loop {
             let may_commit = self.running_voters().await.len() > self.quorum.voters.len() / 2;
@@ -214,9 +208,12 @@ impl<'a> LogFollower<'a> {
         self.quorum.voters.iter().filter_map(|voter| voter_address(voter).ok()).collect()
     }
 
-    fn leader_address(&self) -> Result<HostAndPort> {
+    async fn connect_to_leader(&self) -> Result<KafkaClient> {
         let leader = self.quorum.voters.iter().find(|voter| voter.id == self.quorum.leader);
-        voter_address(leader.context("the leader is not a voter")?)
+        let address = voter_address(leader.context("the leader is not a voter")?)?;
+        let mut client = KafkaClient::connect(self.security, &address).await?;
+        client.response_timeout = log_fetcher::FETCH_TIMEOUT;
+        Ok(client)
     }
 
     /// Writes the current epoch and the voters to the copy.

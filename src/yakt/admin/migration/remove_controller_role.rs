@@ -18,9 +18,10 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::admin::log_files::kafka_metadata_dir::KafkaMetadataDir;
 use crate::admin::log_files::kafka_quorum_state;
 use crate::admin::replica_dirs::replicas_on_disk::BrokerLogDirs;
-use crate::client::kafka_client;
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::bootstrap_controllers::BootstrapControllers;
+use crate::client::leader_search::ELECTION_WAIT;
 use crate::client::log_fetcher::{FetchedNext, LeaderConnection, fetch_log};
+use crate::client::properties_file;
 use crate::client::quorum_description;
 use crate::feed::snapshot_file;
 use crate::feed::snapshot_file::SnapshotHeader;
@@ -72,9 +73,7 @@ impl RoleRemovalPlan {
             "node {} is a voter of the running controllers: migrate them with yakt take-over first",
             id.0
         );
-        let leader =
-            LeaderConnection::connect_to_leader(&bootstrap.security, &bootstrap.servers).await?;
-        let mut leader = leader.context("no controller leads")?;
+        let mut leader = LeaderConnection::find(&bootstrap, ELECTION_WAIT).await?;
         let cluster_id = leader.cluster_id().await?;
         ensure!(
             cluster_id == server.owner.cluster_id,
@@ -144,7 +143,7 @@ pub(crate) fn restore_controller_role(file: &Path) -> Result<PathBuf> {
 
 /// The server that this configuration describes, and the folder of its metadata log. It must not run.
 fn open_stopped_server(file: &Path) -> Result<(BrokerLogDirs, PathBuf)> {
-    let properties: BTreeMap<String, String> = kafka_client::read_properties(file)?;
+    let properties: BTreeMap<String, String> = properties_file::read_properties(file)?;
     let path = file.display();
     let get = |key: &str| properties.get(key).map_or("", |value| value.trim());
     ensure!(

@@ -8,7 +8,8 @@ use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::{DescribeAclsRequest, DescribeConfigsRequest};
 
-use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
+use crate::client::bootstrap_controllers::BootstrapControllers;
+use crate::client::kafka_client::KafkaClient;
 use yakt_core::api::yakt_only::NewController;
 use yakt_core::base::ids::ConfigKind;
 use yakt_core::rules::configs::ConfigSource;
@@ -75,9 +76,8 @@ async fn has_authorizer(controllers: &BootstrapControllers) -> Result<bool> {
         .with_operation(any)
         .with_permission_type(any)
         .with_principal_filter(Some(no_principal.into()));
-    let response = controllers.send_to_any_controller(async |mut client| {
-        client.send(DESCRIBE_ACLS_VERSION, &request).await
-    });
+    let response = controllers
+        .send_to_any_controller(async |client| client.send(DESCRIBE_ACLS_VERSION, &request).await);
     Ok(response.await?.error_code != ResponseError::SecurityDisabled.code())
 }
 

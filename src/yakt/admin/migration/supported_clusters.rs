@@ -2,19 +2,13 @@
 //! migration from ZooKeeper. Each would seem to work until a broker restarts.
 
 use anyhow::Result;
-use kafka_protocol::messages::ApiVersionsRequest;
 
 use crate::admin::log_files::kafka_quorum_copies::KafkaQuorumCopies;
-use crate::client::kafka_client::DESCRIBE_QUORUM_OF_3_9;
-use crate::client::quorum_description::HostAndPort;
-use crate::client::single_controller_connection::ControllerConnection;
-use crate::security::ConnectionSecurity;
 use yakt_core::base::features::{KRAFT_VERSION, METADATA_VERSION, METADATA_VERSION_MIN, gate};
-use yakt_core::base::ids::{ApiKey, listed};
+use yakt_core::base::ids::listed;
 use yakt_core::image::{BrokerRegistration, Image};
 use yakt_core::records::Record;
 use yakt_core::records::batch::Batch;
-use yakt_core::settings::listeners::join;
 
 /// `ZkMigrationState.MIGRATION`: the controllers write to ZooKeeper as well, and serve brokers in ZooKeeper mode.
 const MIGRATION: i8 = 1;
@@ -115,29 +109,4 @@ fn check_metadata_version(image: &Image) -> Option<String> {
     (is_old && image.brokers().len() > 0).then(|| {
         "metadata.version is below 3.3-IV3: raise it first (kafka-features.sh upgrade)".to_owned()
     })
-}
-
-/// The error for the first of these controllers that is older than Kafka 3.9. Such a controller closes the connection
-/// when it gets the requests of a follower.
-pub(super) async fn find_outdated_controller(
-    security: &ConnectionSecurity,
-    servers: &[HostAndPort],
-) -> Option<anyhow::Error> {
-    for server in servers {
-        let Ok(mut controller) = ControllerConnection::open(security, server).await else {
-            continue;
-        };
-        let Ok(versions) = controller.send(&ApiVersionsRequest::default(), 0).await else {
-            continue;
-        };
-        let mut apis = versions.api_keys.iter();
-        let api = apis.find(|api| api.api_key == ApiKey::DescribeQuorum as i16);
-        if api.is_some_and(|api| api.max_version < DESCRIBE_QUORUM_OF_3_9) {
-            return Some(anyhow::anyhow!(
-                "the controller at {} is older than Kafka 3.9: upgrade the controllers and brokers first",
-                join(&server.0, server.1)
-            ));
-        }
-    }
-    None
 }

@@ -6,9 +6,9 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use tokio::time::{Instant, sleep};
 
-use crate::admin::send_to_leader::{send_operation, send_to_cluster};
+use crate::admin::send_to_leader::{send_operation, send_to_leader};
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::client::end_quorum_epoch;
-use crate::client::kafka_client::BootstrapControllers;
 use crate::controller::marked_partitions_command::FindMarkedPartitions;
 use yakt_core::api::yakt_only::{MigrateToKafka, NewController, YaktRequest, YaktResponse};
 use yakt_core::base::ids::{BrokerId, Endpoint, Uuid, Voter};
@@ -42,7 +42,7 @@ pub(crate) async fn migrate_to_kafka(
     controllers: &BootstrapControllers,
     request: MigrateToKafka,
 ) -> Result<MigrationOutcome> {
-    match send_to_cluster(controllers, &YaktRequest::MigrateToKafka(request)).await? {
+    match send_to_leader(controllers, None, &YaktRequest::MigrateToKafka(request)).await? {
         YaktResponse::MigrationToKafka {
             successors,
             obstacles,
@@ -95,7 +95,7 @@ pub(crate) async fn wait_for_leader(
     let voters: Vec<_> = successors.iter().map(voter).collect();
     let start = Instant::now();
     loop {
-        match end_quorum_epoch::find_leader(&controllers.security, &voters).await {
+        match end_quorum_epoch::describe_successors(&controllers.security, &voters).await {
             Ok(successor) => return Ok(successor.leader),
             Err(error) if start.elapsed() > ELECTION_TIMEOUT => {
                 return Err(error.context(

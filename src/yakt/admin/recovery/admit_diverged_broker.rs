@@ -8,8 +8,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::admin::replica_dirs::replicas_on_disk::BrokerLogDirs;
 use crate::admin::send_to_leader::send_to_leader;
-use crate::client::kafka_client;
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::bootstrap_controllers::BootstrapControllers;
+use crate::client::properties_file;
 use crate::format::meta_properties::MetaProperties;
 use yakt_core::api::yakt_only::{AdmitDivergedBroker, YaktRequest, YaktResponse};
 use yakt_core::rules::brokers::find_stray_replicas::ReplicasOnDisk;
@@ -41,7 +41,7 @@ pub(crate) async fn admit_diverged_broker(
     confirmation: Option<&str>,
 ) -> Result<AdmissionPlan> {
     let controllers = BootstrapControllers::find(None, Some(file), None, &Settings::default())?;
-    let disks = BrokerLogDirs::read(&kafka_client::read_properties(file)?)?;
+    let disks = BrokerLogDirs::read(&properties_file::read_properties(file)?)?;
     let strays = send_admission_request(&controllers, &disks, None).await?;
     let mut plan = AdmissionPlan { disks, strays, is_agreed: false };
     ensure!(
@@ -68,7 +68,7 @@ async fn send_admission_request(
         holds: disks.held(),
         agreed: accepted_strays,
     };
-    match send_to_leader(controllers, cluster_id, &YaktRequest::AdmitDivergedBroker(request))
+    match send_to_leader(controllers, Some(cluster_id), &YaktRequest::AdmitDivergedBroker(request))
         .await?
     {
         YaktResponse::StrayReplicas { strays } => Ok(strays),

@@ -18,8 +18,8 @@ use crate::admin::backup::remaining_replicas::{DELETE_DELAY, restore_request};
 use crate::admin::replica_dirs::replicas_on_disk::BrokerLogDirs;
 use crate::admin::replica_dirs::stray_partition_dir::{StrayReplica, set_aside};
 use crate::admin::send_to_leader::send_to_leader;
-use crate::client::kafka_client;
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::bootstrap_controllers::BootstrapControllers;
+use crate::client::properties_file;
 use crate::format::meta_properties::MetaProperties;
 use crate::system::clock::SystemClock;
 use crate::system::entropy::random_source;
@@ -54,7 +54,7 @@ impl StrayReplicas {
     /// controllers. It changes nothing.
     pub(crate) async fn find(file: &Path, options: &StrayOptions) -> Result<Self> {
         let controllers = BootstrapControllers::find(None, Some(file), None, &Settings::default())?;
-        let properties = kafka_client::read_properties(file)?;
+        let properties = properties_file::read_properties(file)?;
         let disks = BrokerLogDirs::read(&properties)?;
         let stray_replicas =
             disks.strays.iter().map(|stray| (&stray.name, stray.topic_id, stray.index));
@@ -114,7 +114,7 @@ impl StrayReplicas {
     pub(crate) async fn restore(&self) -> Result<Vec<String>> {
         let send = async |request| {
             let request = YaktRequest::RestoreTopic(request);
-            match send_to_leader(&self.controllers, &self.owner.cluster_id, &request).await? {
+            match send_to_leader(&self.controllers, Some(&self.owner.cluster_id), &request).await? {
                 YaktResponse::RestoredTopic { partitions } => Ok(partitions),
                 other => bail!("unexpected response from the leader: {other:?}"),
             }

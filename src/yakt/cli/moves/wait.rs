@@ -10,7 +10,7 @@ use super::report_text::format_totals;
 use crate::admin::maintenance;
 use crate::cli::print_to_stderr;
 use crate::cli::waiting::{TimeLimit, print_waiting};
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use yakt_core::api::yakt_only::{MovesAction, MovesRequest};
 use yakt_core::moves::report::{MoveState, MovesReport};
 

@@ -15,11 +15,11 @@ use crate::admin::inspect::{ChangeQuery, ChangesEnd, WatchEvent};
 use crate::cli::backup::check_local_directory;
 use crate::cli::block_on;
 use crate::cli::history_filters::query_string;
-use crate::cli::history_source::node_http_client;
+use crate::cli::history_source::{find_http_client, node_http_client};
 use crate::cli::time_option::TimeOption;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::client::cluster_address::check_cluster_id;
 use crate::client::http_client::HttpClient;
-use crate::client::kafka_client::BootstrapControllers;
 use crate::format::meta_properties::date;
 use crate::http::OffsetOrTime;
 use crate::system::clock::SystemClock;
@@ -179,8 +179,7 @@ fn find_moment(
     let position = match option.position_in_any_log() {
         Some(position) => position,
         None => {
-            let state =
-                block_on(ClusterState::read(&controllers.security, &controllers.servers, None))??;
+            let state = block_on(ClusterState::read(controllers, None))??;
             option.start_position(state.image.end_offset())?
         }
     };
@@ -208,10 +207,7 @@ async fn find_history(
     if let Some(client) = args.cluster_options.http_client()? {
         return Ok(client);
     }
-    // The file of a broker has its login.
-    let file_of_broker = controllers.file.as_deref().filter(|_| node.is_none());
-    let settings = node.cloned().unwrap_or_default();
-    let client = controllers.find_http_client(command_config.or(file_of_broker), &settings).await;
+    let client = find_http_client(controllers, node, command_config).await;
     client.context(
         "only HTTP knows the requests of the history. Run the command on a controller with -c FILE, or use --at with \
          --topic, --user or --key",

@@ -13,7 +13,7 @@ pub(super) fn format_problems_and_steps(health: &HealthAssessment) -> Vec<String
     let mut lines = Vec::new();
     for problem in causes_first(&health.problems, &health.remedies) {
         lines.push(format_title(problem, &first_names(problem)));
-        // Controllers up to 0.4.0 have their advice only in the hint.
+        // A problem without a remedy has its advice in the hint.
         if health.remedies.iter().all(|remedy| remedy.problem != problem.name) {
             lines.push(format_detail(&problem.hint));
         }

@@ -34,7 +34,7 @@ impl BrokerFile {
     /// The file of the active controller.
     pub(crate) async fn fetch_from_leader(leader: &mut LeaderConnection) -> Result<Self> {
         let request = describe_node_request(leader.id);
-        let response = leader.connection.send(&request, DESCRIBE_CONFIGS_VERSION).await?;
+        let response = leader.connection.send(DESCRIBE_CONFIGS_VERSION, &request).await?;
         Ok(Self::from_configs(&node_configs(response)?))
     }
 

@@ -6,6 +6,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 use yakt_core::api::erase;
+use yakt_core::api::yakt_only::YaktRequest;
 use yakt_core::rules::Caller;
 
 const LINGER_MS: i64 = 35;

@@ -1,6 +1,7 @@
 //! Collects what this node knows of itself, of the other controllers and of the brokers, and evaluates the health from it.
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use super::{EXCHANGE_INTERVAL, HealthMonitor, REPORT_AGE_MS_MAX};
@@ -26,8 +27,14 @@ const SHARED_SCAN_PARTITIONS_MIN: usize = 500_000;
 const SHARED_SCAN_OFFLINE_MIN: usize = 20_000;
 
 impl HealthMonitor {
-    /// The health as far as this node knows it.
+    /// The health as far as this node knows it. After a panic, the status must still be able to say so.
     pub(super) fn evaluate(&self, is_leader_unreachable: bool) -> HealthAssessment {
+        let evaluation = AssertUnwindSafe(|| self.assess_evidence(is_leader_unreachable));
+        catch_unwind(evaluation)
+            .unwrap_or_else(|_| HealthAssessment::after_failure(self.settings.node_id))
+    }
+
+    fn assess_evidence(&self, is_leader_unreachable: bool) -> HealthAssessment {
         let published_state = self.current_state();
         let ticks = self.clock.ticks();
         let quorum = &published_state.quorum;

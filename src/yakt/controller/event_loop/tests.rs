@@ -53,6 +53,9 @@ impl AnyWriteRequest for SlowRequest {
     fn broker(&self) -> Option<BrokerId> {
         self.broker
     }
+    fn needs_confirmation(&self) -> bool {
+        false
+    }
 }
 
 const CLIENT_REQUESTS: usize = 200;

@@ -20,6 +20,7 @@ impl ActiveController<'_> {
         if self.leader.is_resyncing() {
             self.resign_if_stuck();
             self.continue_resync();
+            // Nothing is decided on a wrong `ahead`.
             return;
         }
         self.write_voters();
@@ -46,6 +47,7 @@ impl ActiveController<'_> {
         let was_known = self.leader.soft_state.has_crashed(disconnected_broker.broker);
         self.leader.soft_state.disconnect(disconnected_broker);
         if was_known || !self.leader.soft_state.has_crashed(disconnected_broker.broker) {
+            // The record is written already, or the closed connections show no crash.
             return;
         }
         self.leader
@@ -59,9 +61,11 @@ impl ActiveController<'_> {
     /// Decides the next slice of the oldest multi-batch operation.
     pub(super) fn run_next_slice(&mut self) {
         if !self.leader.may_begin_slice() {
+            // The outcome of a slice in flight is followed by the next tick.
             return;
         }
         let Some(mut operation) = self.leader.operations.take_oldest() else {
+            // The tick is for a periodic task.
             return;
         };
         let ctx = self.decision_context(&self.node.task_caller, 0);
@@ -82,6 +86,7 @@ impl ActiveController<'_> {
             if let Some(next_cursor) = slice.next {
                 operation.plan.from = next_cursor;
                 self.leader.operations.push(operation);
+                // Its response and the held requests wait for the last slice.
                 return;
             }
         } else {
@@ -117,6 +122,7 @@ impl ActiveController<'_> {
             let Some(due_task) =
                 self.leader.schedule.take_due_task(expiry, may_scan, self.now.ticks)
             else {
+                // `wake_at` names the time of the next task.
                 return;
             };
             // Idle records would fill the limit of proposals on a slow quorum, and no request would be taken.
@@ -130,6 +136,7 @@ impl ActiveController<'_> {
     /// allows it.
     pub(super) fn elect_after_unfencing(&mut self) {
         if self.leader.is_resyncing() {
+            // The end of the resync looks at all partitions without a leader.
             return;
         }
         let may_scan =
@@ -137,10 +144,7 @@ impl ActiveController<'_> {
         if let Some(due_task) =
             self.leader.schedule.take_task_after_unfencing(may_scan, self.now.ticks)
         {
-            // Idle records would fill the limit of proposals on a slow quorum, and no request would be taken.
-            if !matches!(due_task, DueTask::Idle) || self.leader.deferred_responses.is_empty() {
-                self.run_periodic_task(due_task);
-            }
+            self.run_periodic_task(due_task);
         }
     }
 

@@ -99,6 +99,7 @@ impl ActiveController<'_> {
         else {
             return;
         };
+        assert!(!deferred_responses.has_outcome, "proposal {ticket} has two outcomes");
         deferred_responses.has_outcome = true;
         if self.leader.operations.is_empty() && !deferred_responses.has_operation_slice {
             self.leader.commit_ms = self.now.ticks.ms_since(deferred_responses.proposed_at);

@@ -11,14 +11,12 @@
 //! Otherwise the whole request is refused. A broker repeats it with a back-off, so the assignments of a new disk count once its
 //! process has registered.
 
-use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kafka_protocol::error::ResponseError;
-use kafka_protocol::messages::{
-    AssignReplicasToDirsRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest,
-};
+use kafka_protocol::messages::AssignReplicasToDirsRequest;
 
+use yakt_core::api::BrokerRequest;
 use yakt_core::base::ids::{BrokerId, Uuid, base64, directory};
 use yakt_core::base::refusal::Refusal;
 use yakt_core::image::Image;
@@ -46,14 +44,14 @@ impl DirectoryOwners {
     pub(super) fn note_request(
         &mut self,
         image: &Image,
-        request: &dyn Any,
+        request: BrokerRequest<'_>,
         host: &str,
         refusal: Option<&Refusal>,
     ) {
         if self.0.len() >= image.brokers().len() + UNREGISTERED_MAX {
             self.0.retain(|id, _| image.broker(*id).is_some());
         }
-        if let Some(request) = request.downcast_ref::<BrokerRegistrationRequest>() {
+        if let BrokerRequest::Registration(request) = request {
             let known = self.0.entry(request.broker_id).or_default();
             match refusal.map(|refusal| refusal.code) {
                 None => {
@@ -64,7 +62,7 @@ impl DirectoryOwners {
                 Some(ResponseError::ClusterAuthorizationFailed) => {}
                 Some(_) => add_directories(&mut known.refused, &request.log_dirs),
             }
-        } else if let Some(request) = request.downcast_ref::<BrokerHeartbeatRequest>()
+        } else if let BrokerRequest::Heartbeat(request) = request
             && refusal.is_none()
         {
             let known = self.0.entry(request.broker_id).or_default();
@@ -79,6 +77,7 @@ impl DirectoryOwners {
         request: &AssignReplicasToDirsRequest,
         host: &str,
     ) -> Result<(), Refusal> {
+        // The decision refuses a broker that is not registered.
         let Some(broker) = image.broker(request.broker_id) else { return Ok(()) };
         let is_own = |id: Uuid| {
             is_online(broker, id)
@@ -111,6 +110,7 @@ fn add_directories(directories: &mut BTreeSet<Uuid>, new_ids: &[Uuid]) {
 #[cfg(test)]
 mod tests {
     use kafka_protocol::messages::assign_replicas_to_dirs_request::DirectoryData;
+    use kafka_protocol::messages::{BrokerHeartbeatRequest, BrokerRegistrationRequest};
 
     use super::*;
     use yakt_core::base::refusal;
@@ -132,19 +132,29 @@ mod tests {
         let mut owners = DirectoryOwners::default();
         assert!(counts(&owners, own, "a") && counts(&owners, directory::LOST, "a"));
         assert!(!counts(&owners, other, "a"), "an earlier leader may have refused it");
-        owners.note_request(&image, &registration(own), "a", None);
+        owners.note_request(&image, BrokerRequest::Registration(&registration(own)), "a", None);
         let denial = AclResource::Cluster.refusal();
-        owners.note_request(&image, &registration(other), "b", Some(&denial));
+        owners.note_request(
+            &image,
+            BrokerRequest::Registration(&registration(other)),
+            "b",
+            Some(&denial),
+        );
         assert!(counts(&owners, other, "a") && !counts(&owners, other, "b"));
         let refusal = refusal::duplicate_broker_registration();
-        owners.note_request(&image, &registration(other), "a", Some(&refusal));
-        owners.note_request(&image, &registration(own), "a", None);
+        owners.note_request(
+            &image,
+            BrokerRequest::Registration(&registration(other)),
+            "a",
+            Some(&refusal),
+        );
+        owners.note_request(&image, BrokerRequest::Registration(&registration(own)), "a", None);
         let heartbeat =
             BrokerHeartbeatRequest::default().with_broker_id(id).with_offline_log_dirs(vec![other]);
-        owners.note_request(&image, &heartbeat, "a", Some(&refusal));
+        owners.note_request(&image, BrokerRequest::Heartbeat(&heartbeat), "a", Some(&refusal));
         assert!(!counts(&owners, other, "a"));
         for mut owners in [owners, DirectoryOwners::default()] {
-            owners.note_request(&image, &heartbeat, "a", None);
+            owners.note_request(&image, BrokerRequest::Heartbeat(&heartbeat), "a", None);
             assert!(counts(&owners, other, "a"), "it has failed");
         }
     }

@@ -1,5 +1,6 @@
 //! The inputs and the effects of a step of the controller.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::deferred_responses::WaitingRequest;
@@ -20,7 +21,7 @@ use yakt_core::rules::{BrokerFetch, Caller, DisconnectedBroker};
 #[expect(clippy::large_enum_variant, reason = "there is one at a time, and none is kept")]
 pub enum ControllerEvent {
     /// Requests, in the order in which they are decided.
-    Requests(Vec<QueuedRequest>),
+    Requests(VecDeque<QueuedRequest>),
     /// Heartbeats that arrived since the last step.
     Heartbeats(Vec<SeenHeartbeat>),
     /// A broker has closed its connections.
@@ -123,6 +124,8 @@ pub struct StepEffects {
     pub admitted_brokers: Vec<(BrokerId, Uuid)>,
     /// Violations of topic policies, each with the origin of its request.
     pub policy_violations: Vec<(RecordOrigin, RuleViolations)>,
+    /// The requests for which the step had no time, in their order.
+    pub undecided_requests: VecDeque<QueuedRequest>,
 }
 
 /// Elections of leaders from outside the ISR.
@@ -176,9 +179,11 @@ impl ElectionCounts {
         let may_be_outside_isr =
             change.eligible_leader_replicas.is_some() || change.leader_recovery_state == 1;
         if leader.0 < 0 || !may_be_outside_isr {
+            // The leader stays, there is none, or it comes from the ISR.
             return;
         }
         let Some(partition_before) = image.partition(change.topic_id, change.partition_id) else {
+            // The same decision creates the partition, so it had no leader to replace.
             return;
         };
         if partition_before.elr().contains(&leader) {

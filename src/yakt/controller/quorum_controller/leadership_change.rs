@@ -32,6 +32,7 @@ impl QuorumController {
         now: StepTime,
         effects: &mut StepEffects,
     ) {
+        // Only the quorum knows who leads.
         let ControllerEvent::Quorum(event) = event else { return };
         match event {
             QuorumEvent::Leading { epoch, image } => {
@@ -113,6 +114,7 @@ impl QuorumController {
     /// Discards `ahead` and all waiting requests. Their proposals may still be committed.
     fn drop_leader_state(&mut self, effects: &mut StepEffects) {
         let Some(mut leader) = self.leader.take() else {
+            // This node did not lead.
             return;
         };
         for waiting_request in leader.take_waiting_requests() {
@@ -186,6 +188,7 @@ impl ActiveController<'_> {
     fn propose_control_records(&mut self, records: &[ControlRecord]) {
         self.submit_batch();
         if self.leader.is_resyncing() {
+            // The end of the resync writes the records of the term that are missing.
             return;
         }
         match batch_accumulator::encode_control_batch(
@@ -217,6 +220,7 @@ impl ActiveController<'_> {
             &self.node.settings,
         );
         if records.is_empty() {
+            // An earlier leader has begun the log, and has left no transaction open.
             return;
         }
         if let Err(refusal) =

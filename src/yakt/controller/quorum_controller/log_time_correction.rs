@@ -22,6 +22,7 @@ impl QuorumController {
             && leader.batch.is_none()
             && is_clock_reliable();
         if !is_due {
+            // The next step checks again.
             return None;
         }
         tracing::warn!(

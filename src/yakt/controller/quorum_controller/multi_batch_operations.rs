@@ -94,6 +94,10 @@ impl MultiBatchOperations {
         self.0.is_empty()
     }
 
+    pub(super) fn brokers(&self) -> impl Iterator<Item = BrokerId> {
+        self.0.iter().map(|operation| operation.plan.broker)
+    }
+
     /// Removes the oldest operation, to decide its next slice.
     pub(super) fn take_oldest(&mut self) -> Option<MultiBatchOperation> {
         let mut oldest = self.0.pop_front()?;

@@ -34,6 +34,7 @@ impl ActiveController<'_> {
         origin: &RecordOrigin,
     ) -> Result<(), Refusal> {
         if self.leader.is_resyncing() {
+            // An earlier decision of this step was aborted, or a proposal was lost, so `ahead` is wrong.
             return Err(refusal::not_controller(None));
         }
         let mut elections = self.effects.elections;
@@ -60,6 +61,7 @@ impl ActiveController<'_> {
                 }
             }
             Err(Rejected::Unencodable(error)) if is_first => {
+                // It fits into no batch. The empty batch is dropped, and `ahead` is unchanged.
                 return Err(unencodable_record_error(&error));
             }
             Err(Rejected::Unencodable(_)) => {
@@ -88,6 +90,7 @@ impl ActiveController<'_> {
     /// Proposes the batch of this step.
     pub(super) fn submit_batch(&mut self) {
         let Some(batch) = self.leader.batch.take() else {
+            // The step has written nothing since its last proposal.
             return;
         };
         match batch.finish() {
@@ -98,10 +101,13 @@ impl ActiveController<'_> {
 
     /// Proposes a batch that is already applied to `ahead`. Its responses are the last of `deferred_responses`.
     pub(super) fn submit_proposal(&mut self, accumulated_batch: AccumulatedBatch) {
-        let Some(deferred_responses) = self.leader.deferred_responses.back_mut() else {
-            return;
-        };
+        let deferred_responses = self.leader.deferred_responses.back_mut();
+        let deferred_responses =
+            deferred_responses.expect("the first record of a batch opens its responses");
         deferred_responses.end_offset = self.leader.ahead_image.end_offset();
+        // The image travels with the batch, and is published in its place.
+        assert_eq!(accumulated_batch.batch.next_offset(), deferred_responses.end_offset);
+        assert_eq!(accumulated_batch.batch.epoch(), self.leader.epoch);
         self.leader.schedule.record_write(self.now.ticks);
         self.effects.proposals.push(Proposal {
             ticket: deferred_responses.proposal_id,
@@ -119,8 +125,10 @@ impl ActiveController<'_> {
     /// (`has_responses`) fail.
     pub(super) fn abort_batch(&mut self, has_responses: bool, error: &str) {
         tracing::error!(%error, "a request produced records that cannot be applied; they are dropped");
-        if has_responses && let Some(deferred_responses) = self.leader.deferred_responses.pop_back()
-        {
+        if has_responses {
+            let deferred_responses = self.leader.deferred_responses.pop_back();
+            let deferred_responses =
+                deferred_responses.expect("the first record of a batch opens its responses");
             // It was not proposed, so its ticket can be used again.
             self.node.next_proposal_id = deferred_responses.proposal_id;
             for (waiting_request, _) in deferred_responses.responses {

@@ -6,16 +6,16 @@ use super::deferred_responses::{DecisionResult, WaitingRequest};
 use super::multi_batch_operations::MultiBatchOperation;
 use super::{ActiveController, QueuedRequest};
 use crate::controller::{ChangeSource, RecordOrigin, request_origin};
-use yakt_core::api::{AnyResponse, has_unplaced_topic};
+use yakt_core::api::{AnyResponse, BrokerRequest, has_unplaced_topic};
 use yakt_core::base::refusal::{self, Refusal};
 use yakt_core::records::NoOpRecord;
-use yakt_core::rules::elections::offline_partitions::logs_are_awaited;
+use yakt_core::rules::elections::offline_partitions::is_awaiting_logs;
 use yakt_core::rules::{Decision, SoftStateChange};
 
 /// The shortest time between two warnings that no broker is registered.
 const NO_BROKER_WARNING_INTERVAL_MS: i64 = 60_000;
 /// Most requests that wait for the answers of brokers. Further ones fail with a retriable error.
-const AWAITING_REQUESTS_MAX: usize = 64;
+pub(super) const AWAITING_REQUESTS_MAX: usize = 64;
 /// They are decided again after new answers, and otherwise after this time, which also applies their timeouts.
 const AWAITING_RETRY_MS: i64 = 500;
 
@@ -66,16 +66,19 @@ impl ActiveController<'_> {
         let Some(mut result) =
             catch_panic(queued_request.source, || queued_request.request.decide(&ctx))
         else {
+            // The decision has panicked, and has changed nothing.
             return self.effects.refuse_request(queued_request.into(), refusal::internal());
         };
         if let (Some(broker), ChangeSource::Kafka(api)) =
             (queued_request.request.broker(), queued_request.source)
         {
-            let (request, host) = (queued_request.request.as_any(), &queued_request.caller.host);
-            let (owners, image) = (&mut self.leader.directory_owners, &self.leader.ahead_image);
-            owners.note_request(image, request, host, result.as_ref().err());
-            if let Some(request) = request.downcast_ref() {
-                result = result.and_then(|it| owners.check(image, request, host).map(|()| it));
+            if let Some(request) = queued_request.request.broker_request() {
+                let (owners, image) = (&mut self.leader.directory_owners, &self.leader.ahead_image);
+                let host = &queued_request.caller.host;
+                owners.note_request(image, request, host, result.as_ref().err());
+                if let BrokerRequest::Assignment(request) = request {
+                    result = result.and_then(|it| owners.check(image, request, host).map(|()| it));
+                }
             }
             match &result {
                 Ok(_) => self.leader.refusal_log.forget(broker, api as i16),
@@ -88,7 +91,7 @@ impl ActiveController<'_> {
         }
         match result {
             Err(refusal)
-                if refusal.text == logs_are_awaited().text
+                if is_awaiting_logs(&refusal)
                     && self.leader.requests_awaiting_logs.len() < AWAITING_REQUESTS_MAX =>
             {
                 self.leader.retry_awaiting_at = self.now.ticks.plus_ms(AWAITING_RETRY_MS);

@@ -48,6 +48,7 @@ impl ActiveController<'_> {
 
     pub(super) fn on_barrier(&mut self, epoch: Epoch, image: Option<Image>) {
         if !self.leader.is_awaiting_barrier(epoch) {
+            // It answers a request of an earlier term.
             return;
         }
         let Some(image) = image else {
@@ -94,6 +95,7 @@ impl ActiveController<'_> {
     /// No majority responds, so proposals in flight may never end. The time limit of the resync ends at once.
     pub(super) fn on_majority_unreachable(&mut self, epoch: Epoch) {
         if self.leader.epoch != epoch {
+            // The event is about an earlier term.
             return;
         }
         self.begin_resync();
@@ -111,6 +113,7 @@ impl ActiveController<'_> {
         let Some(pending_resync) =
             self.leader.pending_resync.as_mut().filter(|resync| resync.resign_at <= self.now.ticks)
         else {
+            // The resync still has time.
             return;
         };
         let time_limit_ms = 2 * self.node.settings.raft_election_max_ms as i64;

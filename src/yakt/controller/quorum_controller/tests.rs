@@ -100,14 +100,17 @@ impl Leader {
             let result = response.result.map(drop).map_err(|(refusal, _response)| refusal);
             results.lock().unwrap().push(result);
         });
-        self.step(ControllerEvent::Requests(vec![QueuedRequest {
-            request,
-            caller: Caller::internal().into(),
-            source: ChangeSource::Kafka(ApiKey::AllocateProducerIds),
-            version: 0,
-            arrived: self.now.ticks,
-            reply,
-        }]));
+        self.step(ControllerEvent::Requests(
+            [QueuedRequest {
+                request,
+                caller: Caller::internal().into(),
+                source: ChangeSource::Kafka(ApiKey::AllocateProducerIds),
+                version: 0,
+                arrived: self.now.ticks,
+                reply,
+            }]
+            .into(),
+        ));
     }
 
     fn take_results(&self) -> Vec<Result<(), Refusal>> {
@@ -376,6 +379,9 @@ fn panic_fails_only_its_request() {
         }
         fn refuse(&self, refusal: &Refusal) -> Box<dyn AnyResponse> {
             self.0.refuse(refusal)
+        }
+        fn needs_confirmation(&self) -> bool {
+            false
         }
     }
     let fixture = cluster_fixture();

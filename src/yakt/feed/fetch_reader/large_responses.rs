@@ -132,9 +132,11 @@ impl FetchReader {
         let (responses, started_at) = (Arc::clone(&self.large_responses), Instant::now());
         if let Some(end) = lock(&responses.paused_until).as_mut().filter(|end| started_at < **end) {
             *end = started_at + PAUSE;
+            // A large response has lately been too slow, and each download meanwhile prolongs the pause.
             return None;
         }
         if !self.repeated_downloads.note_request(broker, source.key(position), started_at) {
+            // This broker has asked for the same bytes before, so a large response may not have reached it.
             return None;
         }
         let claim = lock(&responses.reads_ahead).remove(&source.key(position));

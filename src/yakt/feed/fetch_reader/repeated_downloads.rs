@@ -42,6 +42,7 @@ impl RepeatedDownloads {
             downloads.retain(|_, download| is_current(download));
         }
         if downloads.len() >= DOWNLOADS_MAX {
+            // Without an entry a repetition would go unnoticed.
             return false;
         }
         let is_repeated =

@@ -19,7 +19,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use crate::controller::refusal_log::RefusalLog;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::open_connections::CONNECTIONS_MAX;
 use crate::http::response::HttpError;
 use crate::security::TokenValidator;
@@ -112,7 +112,7 @@ impl HttpAuthenticator {
     /// Whether this header has the operator's token; `None`: it is meant as another login.
     pub(crate) async fn check_operator_token(
         &self,
-        context: &HttpContext,
+        context: &NodeContext,
         header: &HeaderValue,
         host: &str,
     ) -> Option<Result<(), HttpError>> {
@@ -128,7 +128,7 @@ impl HttpAuthenticator {
     /// The user that this header proves. The response to a failure does not tell what was wrong.
     pub(crate) async fn authenticate_header(
         &self,
-        context: &HttpContext,
+        context: &NodeContext,
         header: &HeaderValue,
         host: &str,
     ) -> Result<UserLogin, HttpError> {
@@ -173,7 +173,7 @@ impl HttpAuthenticator {
     /// Counts a failed login, logs its reason once, and delays the response as the Kafka listeners do.
     async fn note_failure(
         &self,
-        context: &HttpContext,
+        context: &NodeContext,
         host: &str,
         failure: LoginFailure,
         reason: String,
@@ -198,7 +198,7 @@ impl HttpAuthenticator {
 
     async fn verify_password(
         &self,
-        context: &HttpContext,
+        context: &NodeContext,
         user: &str,
         password: &Secret,
     ) -> Option<MatchedCredential> {
@@ -260,7 +260,7 @@ impl HttpAuthenticator {
 }
 
 /// The reason for the log. A client learns less, because it must not find out which users exist.
-fn describe_wrong_password(context: &HttpContext, user: &str) -> String {
+fn describe_wrong_password(context: &NodeContext, user: &str) -> String {
     let state = context.current_state();
     let unused_mechanism = SCRAM_MECHANISMS.into_iter().find(|(mechanism, hash)| {
         !context.settings.http_mechanisms.contains(mechanism)

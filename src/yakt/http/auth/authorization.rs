@@ -16,7 +16,7 @@ use super::login::{LoginMethod, ask_for_login, password_challenge};
 use crate::controller::read_context::view;
 use crate::feed::PublishedState;
 use crate::http::response::{AccessRefusal, HttpError};
-use crate::http::{HttpContext, deferred_response};
+use crate::http::{NodeContext, deferred_response};
 use yakt_core::api::yakt_only::check_permission;
 use yakt_core::base::ids::{ApiKey, Millis, NO_BROKER, Offset};
 use yakt_core::base::metrics::LoginFailure;
@@ -245,7 +245,7 @@ fn named_caller(principal: &str, host: &str) -> Caller {
 
 /// Runs before the handler of a route.
 pub(crate) struct AuthLayer {
-    pub(crate) context: Arc<HttpContext>,
+    pub(crate) context: Arc<NodeContext>,
     pub(crate) authenticator: Arc<HttpAuthenticator>,
     pub(crate) access: RouteAccess,
 }

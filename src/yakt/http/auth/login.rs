@@ -11,7 +11,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use super::authorization::{ConnectionInfo, HttpCaller};
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::response::{HttpError, JsonReply};
 use yakt_core::base::ids::is_loopback;
 
@@ -42,7 +42,7 @@ pub(crate) struct LoginJson {
 
 /// `GET /v1/login`.
 pub(crate) async fn get_login(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
 ) -> JsonReply<LoginJson> {
     let login = LoginJson {

@@ -19,7 +19,7 @@ use super::authorization::HttpCaller;
 use super::rights_changes::rights_tag;
 use super::visible_changes::sample_names;
 use crate::feed::PublishedState;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::open_connections::CONNECTIONS_MAX;
 use crate::http::response::HttpError;
 use yakt_core::api::yakt_only::check_permission;
@@ -77,7 +77,7 @@ impl Limits {
 
 /// The limits of the callers of a router. Clones share them.
 #[derive(Clone)]
-pub(in crate::http) struct RightsCache(Arc<(HttpContext, Mutex<CachedLimits>)>);
+pub(in crate::http) struct RightsCache(Arc<(NodeContext, Mutex<CachedLimits>)>);
 
 #[derive(Default)]
 struct CachedLimits {
@@ -87,11 +87,11 @@ struct CachedLimits {
 }
 
 impl RightsCache {
-    pub(in crate::http) fn new(context: &HttpContext) -> Self {
+    pub(in crate::http) fn new(context: &NodeContext) -> Self {
         Self(Arc::new((context.clone(), Mutex::default())))
     }
 
-    fn context(&self) -> &HttpContext {
+    fn context(&self) -> &NodeContext {
         &self.0.0
     }
 

@@ -167,7 +167,7 @@ export function Problems({ problems, health: { remedies, steps, causes } }) {
   const fallbacks = ownSteps.filter((it) => it.is_fallback);
   const risk = fallbacks.some((it) => it.can_lose) ? " (can lose data)" : "";
   const remediesOf = (/** @type {any} */ problem) => remedies.filter((it) => it.problem === problem.name);
-  // A leader up to 0.4.0 has its advice only in the hints, so they are open if there is no step.
+  // Without a step the hints are the only advice, so they are open.
   return html`
     <${ProblemList} problems=${problems} causes=${causes} />
     <section class="advice">

@@ -19,7 +19,7 @@ use super::offset_or_time::{OffsetOrTime, PositionParser};
 use super::previous_values::PreviousValues;
 use super::state_at::PastStates;
 use super::work_queue::WorkQueue;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::reader_rights::ChangeReader;
 use crate::http::csv_format::{AUDIT, CsvRequested};
 use crate::http::extractors::{CheckedExtractor, parse_flag};
@@ -94,7 +94,7 @@ impl Default for SearchQueue {
 
 /// `GET /v1/audit`.
 pub(crate) async fn get_audit(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(past_states): Extension<PastStates>,
     Extension(index): Extension<LogIndex>,
     Extension(names): Extension<DeletedNames>,

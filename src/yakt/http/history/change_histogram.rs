@@ -15,7 +15,7 @@ use super::history_gap::GapCheck;
 use super::log_index::{ChangeCounts, LogIndex, ReadBudget};
 use super::offset_or_time::{OffsetOrTime, PositionParser};
 use super::work_queue::WorkQueue;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::reader_rights::ChangeReader;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::query_parameters::query_parameters;
@@ -85,7 +85,7 @@ struct TimelineRange {
 
 /// `GET /v1/timeline`.
 pub(crate) async fn get_timeline(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(TimelineCounter(queue)): Extension<TimelineCounter>,
     Extension(index): Extension<LogIndex>,
     Extension(names): Extension<DeletedNames>,

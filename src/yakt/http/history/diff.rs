@@ -15,7 +15,7 @@ use super::history_gap::GapCheck;
 use super::offset_or_time::{MomentJson, OffsetOrTime, PositionParser, is_now};
 use super::state_at::{PastStates, build_past_state};
 use super::state_builder::StateBuilder;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::reader_rights::ChangeReader;
 use crate::http::extractors::{CheckedExtractor, require_field};
 use crate::http::query_parameters::query_parameters;
@@ -59,7 +59,7 @@ pub(crate) struct DiffJson {
 
 /// `GET /v1/diff`.
 pub(crate) async fn get_diff(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(states): Extension<PastStates>,
     reader: ChangeReader,
     positions: PositionParser,

@@ -11,7 +11,7 @@ use axum::http::request::Parts;
 
 use super::committed_log::CommittedLog;
 use crate::feed::PublishedState;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::reader_rights::ChangeReader;
 use crate::http::read_confirmation::{CONSISTENT, ConfirmedRead};
 use crate::http::response::HttpError;
@@ -27,18 +27,18 @@ const SIZE_ERROR_BYTES_MAX: i64 = 64 * 1024;
 
 /// The check for one request.
 pub(crate) struct GapCheck {
-    context: Arc<HttpContext>,
+    context: Arc<NodeContext>,
     reader: ChangeReader,
     /// `consistent=false` asks for this node's own history.
     is_confirmed: bool,
 }
 
-impl FromRequestParts<Arc<HttpContext>> for GapCheck {
+impl FromRequestParts<Arc<NodeContext>> for GapCheck {
     type Rejection = HttpError;
 
     async fn from_request_parts(
         parts: &mut Parts,
-        context: &Arc<HttpContext>,
+        context: &Arc<NodeContext>,
     ) -> Result<Self, HttpError> {
         let reader = ChangeReader::from_request_parts(parts, context).await?;
         let is_confirmed = parts.extensions.get::<ConfirmedRead>().is_some();

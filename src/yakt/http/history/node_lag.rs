@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::http::StatusCode;
 
 use crate::feed::PublishedState;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::query_warnings::QueryWarnings;
 use crate::http::response::HttpError;
 use yakt_core::base::ids::Offset;
@@ -55,7 +55,7 @@ pub(in crate::http) fn check_has_log(state: &PublishedState) -> Result<(), NodeL
 }
 
 /// Succeeds if this node leads, has a record of the last moment, or has caught up with the leader.
-pub(in crate::http) async fn check_is_current(context: &HttpContext) -> Result<(), NodeLag> {
+pub(in crate::http) async fn check_is_current(context: &NodeContext) -> Result<(), NodeLag> {
     {
         let state = context.user_visible_state();
         let age_ms = context.clock.now().abs_diff(state.image.last_time());
@@ -72,7 +72,7 @@ pub(in crate::http) async fn check_is_current(context: &HttpContext) -> Result<(
 /// Succeeds if this node has reached an offset from another node, or has caught up without reaching it. Only then can it
 /// tell whether the offset exists.
 pub(in crate::http) async fn reach_offset(
-    context: &HttpContext,
+    context: &NodeContext,
     offset: Offset,
 ) -> Result<(), NodeLag> {
     match context.wait_for_offset(offset, OFFSET_TIMEOUT).await {
@@ -82,7 +82,7 @@ pub(in crate::http) async fn reach_offset(
 }
 
 /// Succeeds if this node has everything that the leader had committed at the call.
-pub(in crate::http) async fn catch_up(context: &HttpContext) -> Result<(), NodeLag> {
+pub(in crate::http) async fn catch_up(context: &NodeContext) -> Result<(), NodeLag> {
     let result = tokio::time::timeout(LEADER_TIMEOUT, context.catch_up_with_leader()).await;
     result.ok().and_then(Result::ok).ok_or(NodeLag::Behind)
 }

@@ -13,7 +13,7 @@ use utoipa::ToSchema;
 
 use super::node_lag;
 use crate::feed::PublishedState;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::query_parameters::query_parameters;
 use crate::http::query_warnings::QueryWarnings;
@@ -129,12 +129,12 @@ pub(crate) struct PositionParser {
     pub(super) warnings: QueryWarnings,
 }
 
-impl FromRequestParts<Arc<HttpContext>> for PositionParser {
+impl FromRequestParts<Arc<NodeContext>> for PositionParser {
     type Rejection = Infallible;
 
     async fn from_request_parts(
         parts: &mut Parts,
-        context: &Arc<HttpContext>,
+        context: &Arc<NodeContext>,
     ) -> Result<Self, Infallible> {
         let warnings = parts.extensions.get::<QueryWarnings>().cloned().unwrap_or_default();
         Ok(Self { now: context.clock.now(), state: context.current_state(), warnings })
@@ -166,7 +166,7 @@ impl PositionParser {
     /// up, and refuses it only if the leader lacks it too. It warns if it may lack the newest entries of the range.
     pub(super) async fn parse_range(
         &self,
-        context: &HttpContext,
+        context: &NodeContext,
         from: Option<String>,
         to: Option<String>,
     ) -> Result<[Option<OffsetOrTime>; 2], HttpError> {
@@ -223,7 +223,7 @@ pub(crate) struct TimeJson {
 
 /// `GET /v1/time`, with which the console reads what users type.
 pub(crate) async fn get_time(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<TimeQuery>>,
 ) -> Result<JsonReply<TimeJson>, HttpError> {
     let text = query.text.unwrap_or_else(|| "now".to_owned());

@@ -10,7 +10,7 @@ use super::committed_log::CommittedLog;
 use super::group_by_origin::batch_audit_entries;
 use super::state_at::{PastState, PastStates};
 use super::state_builder::{NoMemoryForState, REPLAYED_RECORDS_MAX, StateBuilder, replay_batches};
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::response::HttpError;
 use yakt_core::base::ids::{ConfigKind, ConfigResource, Offset};
 use yakt_core::describe::ChangeDescription;
@@ -25,7 +25,7 @@ const LOOKUP_TIMEOUT_MS: i64 = 10_000;
 /// Finds old values for the entries of one request or stream. It holds no past state between two pages.
 #[derive(Clone)]
 pub(super) struct PreviousValues {
-    pub(super) context: Arc<HttpContext>,
+    pub(super) context: Arc<NodeContext>,
     pub(super) past_states: PastStates,
     /// An image that this node has published, or the last state that was built from one. States shortly after it are
     /// built from it, and share its memory.

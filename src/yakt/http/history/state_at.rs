@@ -27,7 +27,7 @@ pub(crate) use super::state_cache::PastState;
 use super::state_cache::PastStateCache;
 use super::work_queue::WorkQueue;
 use crate::feed::PublishedState;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::query_parameters::query_parameters;
 use crate::http::response::HttpError;
@@ -81,12 +81,12 @@ query_parameters! {
     }
 }
 
-impl FromRequestParts<Arc<HttpContext>> for RequestedState {
+impl FromRequestParts<Arc<NodeContext>> for RequestedState {
     type Rejection = HttpError;
 
     async fn from_request_parts(
         parts: &mut Parts,
-        context: &Arc<HttpContext>,
+        context: &Arc<NodeContext>,
     ) -> Result<Self, HttpError> {
         let state = match parts.extensions.get().cloned() {
             None => Self::select(parts, context).await?,
@@ -107,7 +107,7 @@ impl FromRequestParts<Arc<HttpContext>> for RequestedState {
 }
 
 impl RequestedState {
-    async fn select(parts: &mut Parts, context: &Arc<HttpContext>) -> Result<Self, HttpError> {
+    async fn select(parts: &mut Parts, context: &Arc<NodeContext>) -> Result<Self, HttpError> {
         let query = Query::<StateAtQuery>::try_from_uri(&parts.uri);
         let Query(StateAtQuery { at: at_parameter }) =
             query.map_err(|error| HttpError::bad_request(format!("{error}.")))?;
@@ -159,7 +159,7 @@ pub(crate) struct PastStates {
 }
 
 impl PastStates {
-    pub(crate) fn new(context: &HttpContext) -> Self {
+    pub(crate) fn new(context: &NodeContext) -> Self {
         let bytes_max = usize::try_from(context.settings.yakt_history_memory_bytes);
         Self {
             cache: PastStateCache::new(bytes_max.unwrap_or(usize::MAX), Arc::clone(&context.clock)),

@@ -36,7 +36,7 @@ use super::history_gap::GapCheck;
 use super::node_lag::{self, LEADER_TIMEOUT, NodeLag};
 use super::previous_values::PreviousValues;
 use super::state_at::PastStates;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::reader_rights::{ChangeReader, ReaderRights};
 use crate::http::connections::ShutdownSignal;
 use crate::http::extractors::{CheckedExtractor, parse_flag};
@@ -69,8 +69,6 @@ query_parameters! {
     pub(crate) struct WatchQuery {
         /// The last id, or an end offset: only changes after it; default: only new changes.
         after: Option<String> = Schema(CURSOR_SCHEMA),
-        /// It can only be true, and has no effect: ids are always cursors.
-        cursors: Option<String> = Flag,
         /// true: add the old values of configurations, quotas, replicas and leaders.
         before: Option<String> = Flag,
         /// true: at most 20 changes in an entry.
@@ -82,7 +80,7 @@ query_parameters! {
 
 /// `GET /v1/watch`.
 pub(crate) async fn get_watch_stream(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(reader): Extension<SharedLogReader>,
     Extension(past_states): Extension<PastStates>,
     Extension(names): Extension<DeletedNames>,
@@ -104,9 +102,6 @@ pub(crate) async fn get_watch_stream(
         None => ("after", query.after),
     };
     let cursor = last_id.as_deref().map(|id| parse_event_id(id_source, id)).transpose()?;
-    if parse_flag("cursors", query.cursors)? == Some(false) {
-        return Err(HttpError::bad_request("cursors must be true: ids are never numbers."));
-    }
     let position = find_position(&context, cursor).await;
     let lag = match position {
         Ok(_) => node_lag::check_is_current(&context).await.err(),
@@ -204,7 +199,7 @@ fn parse_event_id(source: &str, text: &str) -> Result<ClientCursor, HttpError> {
 /// The offset at which the stream of a client with this cursor begins; `None`: at the present. The client may have changes
 /// from another node, and a node that is behind must not take its cursor for a wrong one: it would repeat them.
 async fn find_position(
-    context: &HttpContext,
+    context: &NodeContext,
     cursor: Option<ClientCursor>,
 ) -> Result<Option<Offset>, NodeLag> {
     let offset = cursor.map_or(0, ClientCursor::required_offset);

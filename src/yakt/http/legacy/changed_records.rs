@@ -9,7 +9,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures::future::Either;
 
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::reader_rights::{ChangeReader, ReaderRights};
 use crate::http::auth::visible_changes::SELECTED_ITEMS_MAX;
 use crate::http::extractors::{JsonObject, LenientFields, require_field};
@@ -54,7 +54,7 @@ pub(in crate::http) const CURSOR: &[Parameter] = &[
 
 /// `POST broker_mgmt`.
 pub(in crate::http) async fn post_broker_mgmt(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(scheduler): Extension<PollScheduler>,
     Extension(warnings): Extension<QueryWarnings>,
     reader: ChangeReader,
@@ -67,7 +67,7 @@ pub(in crate::http) async fn post_broker_mgmt(
 
 /// `POST client_mgmt`.
 pub(in crate::http) async fn post_client_mgmt(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(scheduler): Extension<PollScheduler>,
     Extension(warnings): Extension<QueryWarnings>,
     reader: ChangeReader,
@@ -79,7 +79,7 @@ pub(in crate::http) async fn post_client_mgmt(
 }
 
 async fn parse_cursor(
-    context: &HttpContext,
+    context: &NodeContext,
     reader: &ChangeReader,
     body: &LenientFields,
     warnings: &QueryWarnings,
@@ -98,7 +98,7 @@ async fn parse_cursor(
 
 /// [`changed_records_by_key`] of the current state, in the poll's turn and with the cursors of the response.
 async fn answer_poll(
-    context: &HttpContext,
+    context: &NodeContext,
     scheduler: &PollScheduler,
     reader: &ChangeReader,
     cursor: DeltaCursor,

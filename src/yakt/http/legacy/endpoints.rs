@@ -18,7 +18,7 @@ use super::record_json::{RecordJson, RecordShape};
 use super::warnings::{self, WithWarning};
 use crate::controller::read_context::view;
 use crate::feed::PublishedState;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{JsonObject, LenientFields, require_field};
 use crate::http::history::node_lag::check_has_log;
@@ -110,7 +110,7 @@ pub(crate) struct NodeInfo {
 }
 
 /// `GET get_node_info`.
-pub(crate) async fn get_node_info(State(context): State<Arc<HttpContext>>) -> JsonReply<NodeInfo> {
+pub(crate) async fn get_node_info(State(context): State<Arc<NodeContext>>) -> JsonReply<NodeInfo> {
     let state = context.user_visible_state();
     let quorum = &state.quorum;
     let caller = Caller::internal().with_kind(CallerKind::KafkaClient(""));
@@ -149,7 +149,7 @@ pub(super) type LegacyReply<T> = Result<JsonReply<WithWarning<T>>, HttpError>;
 
 /// A write request with its caller.
 pub(crate) struct LegacyRequest {
-    pub(super) context: Arc<HttpContext>,
+    pub(super) context: Arc<NodeContext>,
     pub(super) caller: Arc<HttpCaller>,
     scheduler: PollScheduler,
     body: LenientFields,
@@ -158,10 +158,10 @@ pub(crate) struct LegacyRequest {
     warning_headers: QueryWarnings,
 }
 
-impl FromRequest<Arc<HttpContext>> for LegacyRequest {
+impl FromRequest<Arc<NodeContext>> for LegacyRequest {
     type Rejection = Response;
 
-    async fn from_request(request: Request, context: &Arc<HttpContext>) -> Result<Self, Response> {
+    async fn from_request(request: Request, context: &Arc<NodeContext>) -> Result<Self, Response> {
         let path = request.uri().path().to_owned();
         let (Extension(caller), Extension(scheduler), Extension(warning_headers), JsonObject(body)) =
             <(Extension<_>, Extension<_>, Extension<_>, JsonObject)>::from_request(request, context)
@@ -261,7 +261,7 @@ pub(crate) struct ActiveBrokers {
 
 /// `GET get_active_brokers`.
 pub(crate) async fn get_active_brokers(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
 ) -> Result<JsonReply<ActiveBrokers>, HttpError> {
     let state = context.current_state();
     check_has_log(&state)?;
@@ -272,7 +272,7 @@ pub(crate) async fn get_active_brokers(
 
 /// `POST get_broker_by_id`.
 pub(crate) async fn get_broker_by_id(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<RecordJson>, HttpError> {
     let name = body.get_text("internalUUID")?.or_else(|| body.get_text("brokerId").ok()?);
@@ -318,7 +318,7 @@ pub(crate) async fn create_topic(mut http_request: LegacyRequest) -> LegacyReply
 
 /// `POST get_topic_by_name`.
 pub(crate) async fn get_topic_by_name(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<RecordJson>, HttpError> {

@@ -8,7 +8,7 @@ use axum::extract::State;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::response::JsonReply;
 use yakt_core::health::{
@@ -26,9 +26,9 @@ pub(crate) struct ClusterHealthJson {
     is_complete: bool,
     /// The problems, the most urgent ones first.
     problems: Vec<ProblemJson>,
-    /// The claims of "healthy", which needs all confirmed. A leader up to 0.4.0 sends none.
+    /// The claims of "healthy", which needs all confirmed.
     claims: Vec<JudgedClaim>,
-    /// What to do, in this order: causes before their consequences, and all fallbacks last. A leader up to 0.4.0 sends none.
+    /// What to do, in this order: causes before their consequences, and all fallbacks last.
     remedies: Vec<AdvisedRemedy>,
     /// The remedies in short, each once, as `yakt status` lists them.
     steps: Vec<RepairStep>,
@@ -63,7 +63,7 @@ struct ProblemJson {
 
 impl From<HealthAssessment> for ClusterHealthJson {
     fn from(assessment: HealthAssessment) -> Self {
-        let notes = assessment.notes().iter().map(HealthNote::full_text).collect();
+        let notes = assessment.notes.iter().map(HealthNote::full_text).collect();
         let status = assessment.status();
         let HealthAssessment {
             node_id,
@@ -106,7 +106,7 @@ impl From<HealthProblem> for ProblemJson {
 
 /// `GET /v1/health`.
 pub(crate) async fn get_health(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
 ) -> JsonReply<ClusterHealthJson> {
     let mut health = context.health.assess(&context.leader).await;

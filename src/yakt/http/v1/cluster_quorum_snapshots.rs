@@ -18,7 +18,7 @@ use super::json_views;
 use super::json_views::{EndpointJson, FeatureJson};
 use crate::feed::PublishedState;
 use crate::feed::snapshot_file::{Snapshot, SnapshotId};
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::{PastState, RequestedState};
@@ -90,7 +90,7 @@ fn past_leader(past: &PastState, state: &PublishedState) -> Option<i32> {
 
 /// `GET /v1/quorum`.
 pub(crate) async fn get_quorum(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     requested_state: RequestedState,
 ) -> JsonReply<QuorumJson> {
     let state = context.user_visible_state();
@@ -245,7 +245,7 @@ pub(crate) struct ClusterJson {
 
 /// `GET /v1/cluster`.
 pub(crate) async fn get_cluster(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     requested_state: RequestedState,
 ) -> JsonReply<ClusterJson> {
     let state = context.user_visible_state();
@@ -315,7 +315,7 @@ pub(crate) struct SnapshotsJson {
 
 /// `GET /v1/snapshots`.
 pub(crate) async fn list_snapshots(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
 ) -> JsonReply<SnapshotsJson> {
     let state = context.current_state();
     let snapshots = state
@@ -327,7 +327,7 @@ pub(crate) async fn list_snapshots(
 
 /// `POST /v1/snapshots`.
 pub(crate) async fn create_snapshot(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<DryRun>>,
 ) -> Result<JsonReply<SnapshotJson>, HttpError> {
@@ -346,7 +346,7 @@ pub(crate) async fn create_snapshot(
 /// `GET /v1/snapshots/{id}`: the whole file, even if it is deleted during the transfer. It has everything
 /// that the log has, including salts and passwords.
 pub(crate) async fn download_snapshot(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     CheckedExtractor(Path(snapshot_id)): CheckedExtractor<Path<String>>,
     request: Request,

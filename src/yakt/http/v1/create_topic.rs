@@ -14,7 +14,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::json_views;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{JsonObject, LenientFields, require_field};
 use crate::http::query_parameters::{Parameter, ParameterKind};
@@ -73,7 +73,7 @@ pub(crate) struct CreatedTopicJson {
 
 /// `POST /v1/topics`.
 pub(crate) async fn create_topic(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     JsonObject(body): JsonObject,
 ) -> Result<JsonReply<CreatedTopicJson>, HttpError> {

@@ -28,7 +28,7 @@ use tokio::time::{Instant, timeout_at};
 use utoipa::ToSchema;
 
 use crate::feed::PublishedState;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::reader_rights::{ChangeReader, ReaderRights};
 use crate::http::connections::ShutdownSignal;
 use crate::http::deferred_response;
@@ -84,7 +84,7 @@ pub(in crate::http) enum DeltaCursor {
 /// A caller may send its own clock next time, and would never get what this node lacks now. So a node that may be behind
 /// answers only with the full state, and with a warning.
 pub(in crate::http) async fn cursor_from_time(
-    context: &HttpContext,
+    context: &NodeContext,
     name: &str,
     time: Millis,
     warnings: &QueryWarnings,
@@ -114,7 +114,7 @@ pub(in crate::http) async fn cursor_from_time(
 /// A cursor from another node may be ahead of this one, so it is judged after this node has caught up. One that may come
 /// from another log, or names other rights, leads to the full state.
 pub(in crate::http) async fn cursor_from_offset(
-    context: &HttpContext,
+    context: &NodeContext,
     reader: &ChangeReader,
     cursor: ClientCursor,
     warnings: &QueryWarnings,
@@ -247,7 +247,7 @@ pub(crate) struct Deltas {
 
 /// `GET /v1/deltas`.
 pub(crate) async fn get_deltas(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(scheduler): Extension<PollScheduler>,
     Extension(warnings): Extension<QueryWarnings>,
     short_connection: Option<Extension<ShortConnection>>,
@@ -364,7 +364,7 @@ pub(crate) async fn get_deltas(
 }
 
 /// Whether the listener stops, or the node publishes no further state. A leader ends that before its listeners.
-fn is_stopping(context: &HttpContext, shutdown: Option<&ShutdownSignal>) -> bool {
+fn is_stopping(context: &NodeContext, shutdown: Option<&ShutdownSignal>) -> bool {
     shutdown.is_some_and(ShutdownSignal::is_set) || context.published.has_changed().is_err()
 }
 
@@ -448,7 +448,7 @@ const KINDS: &[(&str, ObjectKinds)] = &[
 ];
 
 fn stream_page(
-    context: &HttpContext,
+    context: &NodeContext,
     scheduler: &PollScheduler,
     image: Image,
     page: DeltaPage,

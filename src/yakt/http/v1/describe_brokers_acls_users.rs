@@ -15,7 +15,7 @@ use super::json_views;
 use super::json_views::{BrokerJson, CredentialJson};
 use super::list_topics::{SizeSourcesJson, request_sizes};
 use super::partition_conditions::are_all_replicas_in_sync;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{CheckedExtractor, parse_flag};
 use crate::http::history::state_at::RequestedState;
@@ -117,7 +117,7 @@ query_parameters! {
 
 /// `GET /v1/brokers`. The search also finds racks, hosts, ids, and `fenced` brokers.
 pub(crate) async fn get_brokers(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     Extension(size_cache): Extension<SizeCache>,
@@ -295,7 +295,7 @@ query_parameters! {
 
 /// `GET /v1/acls`.
 pub(crate) async fn get_acls(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     requested_state: RequestedState,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<AclsQuery>>,

@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 use super::describe_brokers_acls_users::{ELEMENTS_MAX, ListQuery};
 use super::json_views::{QuotaJson, quota_key};
 use crate::client::broker_files::{BrokerFile, BrokerFileCache};
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::broker_configs::{
     Assumption, InheritedConfigs, UnknownFileJson, brokers_with_unknown_file,
@@ -101,7 +101,7 @@ impl EffectiveConfigJson {
 
 /// `GET /v1/topics/{name}/configs`.
 pub(crate) async fn get_topic_configs(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(files): Extension<BrokerFileCache>,
     requested_state: RequestedState,
@@ -136,7 +136,7 @@ pub(crate) async fn get_topic_configs(
 
 /// `GET /v1/brokers/{id}/configs`. `default` stands for the dynamic defaults of all brokers.
 pub(crate) async fn get_broker_configs(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(files): Extension<BrokerFileCache>,
     requested_state: RequestedState,

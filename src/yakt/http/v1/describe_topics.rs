@@ -10,7 +10,7 @@ use serde::Deserialize;
 use super::describe_brokers_acls_users;
 use super::json_views::{PartitionJson, TopicDetailsJson};
 use super::partition_conditions::are_all_replicas_in_sync;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::history::state_at::RequestedState;
@@ -39,7 +39,7 @@ query_parameters! {
 
 /// `GET /v1/topics/{name}`.
 pub(crate) async fn get_topic(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     requested_state: RequestedState,

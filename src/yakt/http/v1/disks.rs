@@ -7,7 +7,7 @@ use axum::extract::State;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::history::node_lag::check_has_log;
 use crate::http::response::{HttpError, JsonReply};
 use crate::http::size_measurement::{LogDirJson, SizeCache, SizeMeasurement, sum_if_known};
@@ -57,7 +57,7 @@ impl BrokerDisksJson {
 
 /// `GET /v1/disks`.
 pub(crate) async fn get_disks(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(cache): Extension<SizeCache>,
 ) -> Result<JsonReply<DisksJson>, HttpError> {
     let state = context.current_state();

@@ -10,7 +10,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use super::kafka_json_codec;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::auth::reader_rights::ChangeReader;
 use crate::http::extractors::{JsonObject, require_field};
@@ -85,7 +85,7 @@ pub(crate) struct PlanJson {
 
 /// `POST /v1/plan`. It needs the same permissions as the planned request.
 pub(crate) async fn plan_request(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     reader: ChangeReader,
     JsonObject(body): JsonObject,

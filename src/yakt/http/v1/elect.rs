@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::dry_run::DryRun;
 use super::moves::EmptyBody;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::query_parameters::{Parameter, ParameterKind};
 use crate::http::response::{HttpError, JsonReply};
@@ -47,7 +47,7 @@ struct ElectQuery {
 
 /// `GET /v1/elect` plans, and `POST /v1/elect` elects.
 pub(crate) async fn elect_leaders(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     method: Method,
     uri: Uri,

@@ -17,7 +17,7 @@ use super::partition_conditions::{
 };
 use super::partition_search::{BrokerRole, PartitionFilter, PartitionSearch, sort_key};
 use crate::client::broker_files::BrokerFileCache;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::broker_configs::InheritedConfigs;
 use crate::http::extractors::{CheckedExtractor, parse_flag};
@@ -133,7 +133,7 @@ impl ListedPartitionJson {
 
 /// `GET /v1/partitions`.
 pub(crate) async fn list_partitions(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     Extension(files): Extension<BrokerFileCache>,

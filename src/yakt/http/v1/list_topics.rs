@@ -20,7 +20,7 @@ use self::topic_order::TopicOrder;
 use self::topic_retention::RetentionLimit;
 use super::partition_conditions;
 use crate::client::broker_files::BrokerFileCache;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::broker_configs::{Assumption, UnknownFileJson};
 use crate::http::extractors::CheckedExtractor;
@@ -168,7 +168,7 @@ struct TopicJson {
 
 /// `GET /v1/topics`.
 pub(crate) async fn list_topics(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(http_caller): Extension<Arc<HttpCaller>>,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     Extension(files): Extension<BrokerFileCache>,
@@ -206,7 +206,7 @@ pub(crate) async fn list_topics(
 /// The measurement of the sizes, if the request needs them and may have them.
 pub(super) fn request_sizes<'a>(
     is_needed: bool,
-    context: &HttpContext,
+    context: &NodeContext,
     caller: &HttpCaller,
     state: &'a RequestedState,
     cache: &'a SizeCache,

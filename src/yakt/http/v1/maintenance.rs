@@ -12,7 +12,7 @@ use serde::Deserialize;
 use super::dry_run::DryRun;
 use super::moves::EmptyBody;
 use crate::controller::maintenance_command::{CanStop, Demote};
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::query_parameters::{Parameter, ParameterKind};
@@ -78,7 +78,7 @@ type DemotionReply = Result<JsonReply<DemotionReport>, HttpError>;
 
 /// `GET /v1/brokers/{id}/can-stop` and `GET /v1/controllers/{id}/can-stop`.
 pub(crate) async fn get_stop_report(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<CanStopQuery>>,
@@ -88,7 +88,7 @@ pub(crate) async fn get_stop_report(
 
 /// `GET /v1/brokers/{id}/demote`.
 pub(crate) async fn get_demotion(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
 ) -> DemotionReply {
@@ -98,7 +98,7 @@ pub(crate) async fn get_demotion(
 
 /// `POST` and `DELETE /v1/brokers/{id}/demote`.
 pub(crate) async fn change_demotion(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
     method: Method,

@@ -6,7 +6,7 @@ use axum::Extension;
 use axum::extract::{Query, State};
 use serde::Deserialize;
 
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::query_parameters::query_parameters;
@@ -25,7 +25,7 @@ query_parameters! {
 
 /// `GET /v1/moves/plan`. It needs the same ACLs as the dry runs, but no listener that takes writes.
 pub(crate) async fn get_move_plan(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Extension<Arc<HttpCaller>>,
     CheckedExtractor(Query(query)): CheckedExtractor<Query<PlanQuery>>,
 ) -> Result<JsonReply<MovesReport>, HttpError> {

@@ -11,7 +11,7 @@ use axum::http::{Method, Uri};
 use serde::Deserialize;
 
 use super::dry_run::DryRun;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::CheckedExtractor;
 use crate::http::query_parameters::{Parameter, ParameterKind};
@@ -192,7 +192,7 @@ type MovesReply = Result<JsonReply<MovesReport>, HttpError>;
 
 /// `GET /v1/moves`.
 pub(crate) async fn get_moves(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Client,
 ) -> MovesReply {
     let request = MovesRequest { is_command: false, ..MovesRequest::new(MovesAction::Show) };
@@ -201,7 +201,7 @@ pub(crate) async fn get_moves(
 
 /// `POST /v1/moves`.
 pub(crate) async fn change_moves(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Client,
     uri: Uri,
     _: EmptyBody,
@@ -221,7 +221,7 @@ pub(crate) async fn change_moves(
 
 /// `POST` and `DELETE /v1/brokers/{id}/decommission`.
 pub(crate) async fn change_decommission(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Client,
     CheckedExtractor(Path(ids)): CheckedExtractor<Path<String>>,
     method: Method,
@@ -252,7 +252,7 @@ pub(crate) async fn change_decommission(
 
 /// `POST` and `DELETE /v1/rebalance`.
 pub(crate) async fn change_rebalance(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Client,
     method: Method,
     uri: Uri,
@@ -271,7 +271,7 @@ pub(crate) async fn change_rebalance(
 
 /// `POST` and `DELETE /v1/replication-factor`.
 pub(crate) async fn change_replication_factor(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Client,
     method: Method,
     uri: Uri,
@@ -295,7 +295,7 @@ pub(crate) async fn change_replication_factor(
 }
 
 async fn submit_moves_action(
-    context: &HttpContext,
+    context: &NodeContext,
     client: &HttpCaller,
     uri: &Uri,
     action: impl FnOnce(&MovesQuery) -> Result<MovesAction, HttpError>,
@@ -319,7 +319,7 @@ async fn submit_moves_action(
 }
 
 async fn send_to_leader(
-    context: &HttpContext,
+    context: &NodeContext,
     client: &HttpCaller,
     request: MovesRequest,
 ) -> MovesReply {

@@ -8,7 +8,7 @@ use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
 use crate::client::broker_files::BrokerFiles;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::history::state_at::RequestedState;
 use yakt_core::base::ids::BrokerId;
 use yakt_core::health::PartitionIds;
@@ -219,7 +219,7 @@ impl<'a> ConditionContext<'a> {
 }
 
 /// The partitions whose unclean elections the health reports. It is known only for the present.
-pub(crate) fn uncleanly_elected(context: &HttpContext, state: &RequestedState) -> PartitionIds {
+pub(crate) fn uncleanly_elected(context: &NodeContext, state: &RequestedState) -> PartitionIds {
     match state.past_state() {
         Some(_) => PartitionIds::default(),
         None => context.health.uncleanly_elected_partitions(),

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use super::describe_brokers_acls_users::parse_limit;
 use super::dry_run::DryRun;
 use super::moves::EmptyBody;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::auth::authorization::HttpCaller;
 use crate::http::extractors::{CheckedExtractor, read_body};
 use crate::http::history::state_at::RequestedState;
@@ -51,7 +51,7 @@ type PolicyReply = Result<JsonReply<PolicyReport>, HttpError>;
 
 /// `GET /v1/policy`.
 pub(crate) async fn get_policy(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Client,
     Extension(ListQueue(queue)): Extension<ListQueue>,
     requested_state: RequestedState,
@@ -85,7 +85,7 @@ fn listing_item_count(image: &Image, listing: &PolicyListing) -> usize {
 
 /// `PUT /v1/policy`.
 pub(crate) async fn replace_policy(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Client,
     CheckedExtractor(Query(dry_run)): CheckedExtractor<Query<DryRun>>,
     request: Request,
@@ -97,7 +97,7 @@ pub(crate) async fn replace_policy(
 
 /// `DELETE /v1/policy`.
 pub(crate) async fn clear_policy(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Client,
     CheckedExtractor(Query(dry_run)): CheckedExtractor<Query<DryRun>>,
     body: Result<EmptyBody, HttpError>,
@@ -109,7 +109,7 @@ pub(crate) async fn clear_policy(
 
 /// `PUT` and `DELETE /v1/topics/{name}/protection`.
 pub(crate) async fn change_topic_protection(
-    State(context): State<Arc<HttpContext>>,
+    State(context): State<Arc<NodeContext>>,
     Extension(client): Client,
     CheckedExtractor(Path(topic)): CheckedExtractor<Path<String>>,
     CheckedExtractor(Query(dry_run)): CheckedExtractor<Query<DryRun>>,
@@ -126,7 +126,7 @@ pub(crate) async fn change_topic_protection(
 }
 
 async fn submit_policy_action(
-    context: &HttpContext,
+    context: &NodeContext,
     client: &HttpCaller,
     action: PolicyAction,
     topic: Option<String>,

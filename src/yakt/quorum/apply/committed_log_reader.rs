@@ -126,6 +126,7 @@ impl StoredLogHistory {
         mut visit: impl FnMut(BatchEntry) -> Result<bool>,
     ) -> Result<()> {
         let Some(applied_index) = log_end.applied_index else {
+            // Nothing is applied yet, so there is no batch.
             return Ok(());
         };
         let range = store_layout::log_key(from.entry_index)..=store_layout::log_key(applied_index);
@@ -210,6 +211,7 @@ impl metadata_log::LogHistory for StoredLogHistory {
     fn offset_for_time(&self, time: Millis) -> Result<Option<Offset>> {
         let log_end = self.lock_log_end().clone();
         let Some(indexed_batch) = log_end.offset_index.indexed_batch_for_time(time) else {
+            // The log has no batch yet.
             return Ok(None);
         };
         let mut offset = None;

@@ -55,6 +55,7 @@ impl DamageRepair {
             }
             unreadable_index = unreadable_index.max(entry.map(|entry| entry.index));
             if self.repair(&mut unreadable_index).await.is_err() {
+                // Raft has stopped, and so does the node.
                 return;
             }
         }
@@ -73,6 +74,7 @@ impl DamageRepair {
             return Ok(self.raft.trigger().snapshot().await?);
         }
         let Some((index, newest_index)) = unreadable_index.take().zip(newest_index) else {
+            // No entry is unreadable.
             return Ok(());
         };
         if Some(index) > self.snapshots.oldest_snapshot_index() {

@@ -44,6 +44,7 @@ impl HistoryAge {
         now: Ticks,
     ) -> u64 {
         if self.max_age_ms < 0 {
+            // The history has no limit of age.
             return 0;
         }
         let sample_interval_ms = self.max_age_ms / SAMPLES_MAX;

@@ -68,6 +68,7 @@ impl Leadership {
     pub(crate) fn on_role_change(&self, role: RaftRole) {
         self.with_state(|leadership, state| {
             if state.role == role {
+                // openraft also reports changes of its log, which concern no role.
                 return;
             }
             state.role = role;
@@ -154,6 +155,7 @@ impl LeadershipInner {
         let RaftRole { term, leader, .. } = state.role;
         let is_leader = leader == Some(self.node_id) && state.applied_term == term && term > 0;
         if !is_leader || state.announced_term.is_some() {
+            // This is called again when the role changes, and when an entry of a new term is applied.
             return;
         }
         state.announced_term = Some(term);

@@ -84,6 +84,7 @@ impl LogRetention {
                 || self.snapshots.is_snapshot_awaited())
                 && self.raft.trigger().snapshot().await.is_err()
             {
+                // Raft has stopped, and so does the node.
                 return;
             }
             if let Err(error) = self.delete_old_entries(shortage.as_ref(), &mut progress).await {
@@ -169,6 +170,7 @@ impl LogRetention {
         is_urgent: bool,
     ) -> Result<Option<u64>> {
         let Some(oldest_snapshot_index) = self.snapshots.oldest_snapshot_index() else {
+            // Without a snapshot, a restart needs every entry.
             return Ok(None);
         };
         // The log before the only snapshot is the only other copy of its state.
@@ -241,6 +243,7 @@ fn log_retention_bytes(retention_bytes: i64, base_bytes: u64) -> i64 {
 
 /// The first entry of the newest `max_bytes` of the log; -1: unlimited.
 fn first_retained_by_size(index: &OffsetIndex, max_bytes: i64) -> u64 {
+    // A negative limit keeps everything.
     let Ok(max_bytes) = u64::try_from(max_bytes) else { return 0 };
     let retained_count = usize::try_from(max_bytes / INDEX_INTERVAL_BYTES).unwrap_or(usize::MAX);
     let deleted_count = index.indexed_batches().count().saturating_sub(retained_count);

@@ -26,7 +26,7 @@ use crate::feed::metadata_log::MetadataLog;
 use crate::quorum::applied_state::AppliedState;
 use crate::quorum::comparison::image_capture::ImageCapture;
 use crate::quorum::encoding::raft_values;
-use crate::quorum::fault_handler::FaultHandler;
+use crate::quorum::fault_handler::{APPLY_ADVICE, FaultHandler};
 use crate::quorum::log::offset_index::IndexedBatch;
 use crate::quorum::openraft_types::{
     ApplyResult, BatchEntry, EntryPayload, LogEntry, LogId, SnapshotMeta, StoredMembership,
@@ -35,6 +35,7 @@ use crate::quorum::openraft_types::{
 use crate::quorum::publisher::Publisher;
 use crate::quorum::skip_stale_batches::BatchBase;
 use crate::quorum::snapshot::{RaftSnapshot, SnapshotBuilder, SnapshotFiles, SnapshotStore};
+use yakt_core::image::ApplyError;
 use yakt_core::image::Image;
 use yakt_core::records::batch::Batch;
 
@@ -200,7 +201,9 @@ impl StateMachine {
     }
 
     fn fatal_error(&self, error: &anyhow::Error) -> io::Error {
-        self.fault_handler.raise_fault(format!("cannot apply the log: {error:#}"));
+        let advice =
+            if error.is::<ApplyError>() { format!(". {APPLY_ADVICE}") } else { String::new() };
+        self.fault_handler.raise_fault(format!("cannot apply the log: {error:#}{advice}"));
         self.fault_handler.to_io_error()
     }
 }

@@ -12,7 +12,7 @@
 //! | 20004 | HandOver | vote, to u64, last log id? | 0 \| 1 vote changed: two votes \| 2 not flushed: two log ids? |
 //! | 20005 | Hello | the configured voters, as text | nothing stored yet u8, the same voters u8, a quorum of its own u8 |
 //! | 20006 | Moved | the sender as a member | – |
-//! | 20007 | Formats, version 1 | oldest, newest and written format of the log, u8 each; then the hard states (`peers/hard_states.rs`), the log position (`divergence.rs`), the clock and state hashes (`comparison/comparison_report.rs`), the standing (`divergence.rs`); more may follow | the same |
+//! | 20007 | Formats, version 1 | oldest, newest and written format of the log, u8 each; then the hard states (`peers/hard_states.rs`), the log position (`divergence.rs`), the clock and state hashes (`comparison/comparison_report.rs`), the standing (`divergence.rs`), a mark u8 (`peers/old_releases.rs`); more may follow | the same |
 //! | 20008 | Leaving, version 1 | the sender is shutting down | whether the receiver is, too, u8; more may follow |
 //! | 20009 | Observe, version 1 | next index u64, continues a snapshot u8; more may follow | 0 and the request Append \| 1 and the request Snapshot |
 //! | 20100 | a Kafka request that a follower forwards | `controller/forwarded_request_codec.rs` | the same |

@@ -64,7 +64,7 @@ impl LeadershipDriver {
         settings: Arc<Settings>,
     ) -> Self {
         let machine = LeadershipMachine::new(
-            latencies.identities.local_key().node_id,
+            latencies.context.local_key().node_id,
             log.vote(),
             TimeLimits::derive(&settings, latencies.measured_times()),
             random_source(),
@@ -102,8 +102,8 @@ impl LeadershipDriver {
 
     /// Whether this node becomes a candidate if its leader names it.
     pub(crate) fn accepts_succession(&self) -> bool {
-        let identities = &self.0.latencies.identities;
-        identities.check().may_lead(identities.local_key().node_id)
+        let context = &self.0.latencies.context;
+        context.check().may_lead(context.local_key().node_id)
             && lock(&self.0.machine).accepts_succession(Instant::now())
     }
 
@@ -158,7 +158,7 @@ impl LeadershipDriver {
         let greet_members = async {
             loop {
                 driver.greeting_signal.notified().await;
-                join::send_hello_to_members(&driver.latencies.identities).await;
+                join::send_hello_to_members(&driver.latencies.context).await;
             }
         };
         tokio::select! {
@@ -189,7 +189,7 @@ impl DriverInner {
         raft_actions: mpsc::Sender<(LeadershipAction, Vote)>,
     ) -> Result<()> {
         let mut metrics = self.raft.server_metrics();
-        let mut removed_watch = self.latencies.identities.membership().watch_removed();
+        let mut removed_watch = self.latencies.context.membership().watch_removed();
         loop {
             let server = metrics.borrow_and_update().clone();
             let leader_vote = lock(&self.machine).lease.leader_vote;
@@ -230,20 +230,20 @@ impl DriverInner {
     }
 
     fn situation(&self, vote: Vote, state: ServerState) -> NodeSituation {
-        let identities = &self.latencies.identities;
+        let context = &self.latencies.context;
         let limits = TimeLimits::derive(&self.settings, self.latencies.measured_times());
         NodeSituation {
             vote,
             newest_vote: self.log.vote(),
-            may_campaign: identities.check().can_become_candidate(),
-            other_voters: identities.membership().other_voters(),
+            may_campaign: context.check().can_become_candidate(),
+            other_voters: context.membership().other_voters(),
             quorum: (state == ServerState::Leader).then(|| self.quorum_progress(&limits)),
             limits,
         }
     }
 
     fn quorum_progress(&self, limits: &TimeLimits) -> QuorumProgress {
-        let (metrics, identities) = (self.raft.metrics(), &self.latencies.identities);
+        let (metrics, context) = (self.raft.metrics(), &self.latencies.context);
         let majority_acknowledged_at =
             self.raft.as_leader().ok().and_then(|it| it.last_quorum_acked());
         let metrics = metrics.borrow_watched();
@@ -252,11 +252,9 @@ impl DriverInner {
         let voter = |id: u64| {
             let acknowledged_at =
                 metrics.heartbeat.as_ref().and_then(|times| times.get(&id)?.as_ref());
-            let is_reachable = identities
-                .round_trips()
-                .last_answer_age(id)
-                .is_some_and(|age| age <= limits.contact);
-            let may_lead = identities.check().may_lead(id);
+            let is_reachable =
+                context.round_trips().last_answer_age(id).is_some_and(|age| age <= limits.contact);
+            let may_lead = context.check().may_lead(id);
             self.links.with_link(id, |link| VoterProgress {
                 id,
                 is_responsive: acknowledged_at.is_some_and(|time| {

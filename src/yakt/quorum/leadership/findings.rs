@@ -23,8 +23,8 @@ pub(super) fn update(
     latencies: &Latencies,
     now: Instant,
 ) {
-    let Latencies { sync_times, identities } = latencies;
-    let findings = identities.connection_security().findings();
+    let Latencies { sync_times, context } = latencies;
+    let findings = context.connection_security().findings();
     // Returns the observation if it is new.
     let report = |kind, subject, observation: Option<String>| {
         let Some(observation) = observation else {
@@ -93,10 +93,10 @@ pub(super) fn update(
     let text = "it has resigned because most brokers made no progress on their link to it";
     report(FindingKind::SlowLink, "brokers", unreached.map(|_| text.to_owned()));
 
-    lock(identities.observation()).sync_running_ms = running_time.as_millis() as i64;
+    lock(context.observation()).sync_running_ms = running_time.as_millis() as i64;
     let metrics = sync_times.metrics();
     metrics.sync_running_ms.set(running_time.as_millis() as i64);
-    let round_trips = identities.round_trips().recent().into_iter();
+    let round_trips = context.round_trips().recent().into_iter();
     *lock(&metrics.round_trip_seconds) =
         round_trips.map(|(id, time)| (id, time.as_secs_f64())).collect();
 }

@@ -26,7 +26,7 @@ use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::openraft_types::{Member, TypeConfig, Vote};
 use crate::quorum::peers::hello;
 use crate::quorum::peers::peer_connection::PeerConnection;
-use crate::quorum::peers::peer_identities::PeerIdentities;
+use crate::quorum::peers::quorum_context::QuorumContext;
 
 /// The pause before a new connection. The listener of an ending process may outlive its connections by a moment.
 const RECONNECT_PAUSE_MIN: Duration = Duration::from_millis(1);
@@ -36,7 +36,7 @@ const RECONNECT_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Watches the leader of each term.
 pub(crate) struct LeaderWatch {
     pub(crate) raft: Raft<TypeConfig, StateMachine>,
-    pub(crate) identities: PeerIdentities,
+    pub(crate) context: QuorumContext,
     pub(crate) driver: LeadershipDriver,
     /// The interval of the leader's heartbeats.
     pub(crate) heartbeat_interval: Duration,
@@ -55,15 +55,13 @@ impl LeaderWatch {
                 anyhow::Ok(())
             };
             let watch_leader = async {
-                if !vote.committed
-                    || vote.leader_id.voted_for == self.identities.local_key().node_id
-                {
+                if !vote.committed || vote.leader_id.voted_for == self.context.local_key().node_id {
                     return pending().await;
                 }
                 // Only a new leader ends this, since the leader may accept connections again.
                 loop {
                     let leader = vote.leader_id.voted_for;
-                    wait_for_crash(&self.identities, leader, self.heartbeat_interval).await;
+                    wait_for_crash(&self.context, leader, self.heartbeat_interval).await;
                     tracing::info!(
                         "the leader, node {leader}, has closed its connection and refuses new ones: the \
                          election begins as soon as a majority has noticed that"
@@ -85,20 +83,20 @@ impl LeaderWatch {
 
 /// Returns when the leader refuses a connection at the address where it has accepted one. Its other addresses may be
 /// outdated, so their errors neither prove a crash nor hide one.
-async fn wait_for_crash(identities: &PeerIdentities, leader: u64, heartbeat: Duration) {
+async fn wait_for_crash(context: &QuorumContext, leader: u64, heartbeat: Duration) {
     let mut accepted_address = None;
     let mut pauses = ReconnectPauses::default();
     loop {
-        let Some(member) = identities
+        let Some(member) = context
             .membership()
             .member(leader)
-            .filter(|_| identities.membership().local().status().is_member())
+            .filter(|_| context.membership().local().status().is_member())
         else {
             // A new node learns the leader before the membership.
             sleep(pauses.pause_after_failure().min(heartbeat)).await;
             continue;
         };
-        let mut addresses = identities.addresses().candidates(leader, &member);
+        let mut addresses = context.addresses().candidates(leader, &member);
         // An outdated address may drop packets, so the one that has accepted a connection comes first.
         addresses.sort_by_key(|address| Some(address) != accepted_address.as_ref());
         // A leader may replace its entry in the membership. The previous address then comes last.
@@ -106,7 +104,7 @@ async fn wait_for_crash(identities: &PeerIdentities, leader: u64, heartbeat: Dur
         let mut idle_connection = None;
         for address in addresses {
             let attempted_at = Instant::now();
-            match open_idle_connection(identities, leader, &member, &address).await {
+            match open_idle_connection(context, leader, &member, &address).await {
                 Ok(connection) => {
                     accepted_address = Some(address);
                     idle_connection = Some(connection);
@@ -116,7 +114,7 @@ async fn wait_for_crash(identities: &PeerIdentities, leader: u64, heartbeat: Dur
                     let has_accepted = accepted_address.as_ref() == Some(&address);
                     if has_accepted && is_connection_refused(&error) {
                         // The turns of the election follow from the newest round trip.
-                        identities.round_trips().record(leader, attempted_at.elapsed());
+                        context.round_trips().record(leader, attempted_at.elapsed());
                         return;
                     }
                 }
@@ -136,15 +134,15 @@ async fn wait_for_crash(identities: &PeerIdentities, leader: u64, heartbeat: Dur
 
 /// Hello identifies the leader, and makes it count the connection as a controller's, so that clients cannot displace it.
 async fn open_idle_connection(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     leader: u64,
     member: &Member,
     address: &Member,
 ) -> Result<PeerConnection> {
     let mut connection =
-        PeerConnection::open(identities.connection_security(), address, hello::RESPONSE_TIMEOUT)
+        PeerConnection::open(context.connection_security(), address, hello::RESPONSE_TIMEOUT)
             .await?;
-    let (_, response) = hello::send_hello(identities, &mut connection, leader, member, "").await?;
+    let (_, response) = hello::send_hello(context, &mut connection, leader, member, "").await?;
     response.map(|_| connection).context("the leader does not accept this node")
 }
 
@@ -223,24 +221,24 @@ mod tests {
         directory_id: Uuid,
         registered_member: &Member,
         configured_member: &Member,
-    ) -> PeerIdentities {
+    ) -> QuorumContext {
         let configured_members = BTreeMap::from([(LEADER, configured_member.clone())]);
-        let identities = PeerIdentities::new(
+        let context = QuorumContext::new(
             "c".to_owned(),
             LOCAL,
             ConnectionSecurity::none(),
             configured_members,
         );
-        set_members(&identities, directory_id, registered_member);
-        identities
+        set_members(&context, directory_id, registered_member);
+        context
     }
 
-    fn set_members(identities: &PeerIdentities, directory_id: Uuid, registered_member: &Member) {
+    fn set_members(context: &QuorumContext, directory_id: Uuid, registered_member: &Member) {
         let local_member = Member { directory_id, endpoints: Vec::new() };
         let members =
             BTreeMap::from([(LOCAL.node_id, local_member), (LEADER, registered_member.clone())]);
         let voters = vec![BTreeSet::from([LOCAL.node_id, LEADER])];
-        identities.set_membership(&Membership::new(voters, members).unwrap());
+        context.set_membership(&Membership::new(voters, members).unwrap());
     }
 
     /// Accepts a connection, and responds to its Hello as this node.
@@ -260,10 +258,9 @@ mod tests {
     }
 
     /// The leader accepts one connection at this listener, and ends.
-    async fn assert_crash_is_detected(identities: &PeerIdentities, listener: TcpListener) {
+    async fn assert_crash_is_detected(context: &QuorumContext, listener: TcpListener) {
         let leader = async move { drop(accept_hello(&listener, LEADER).await) };
-        let detection =
-            async { tokio::join!(leader, wait_for_crash(identities, LEADER, HEARTBEAT)) };
+        let detection = async { tokio::join!(leader, wait_for_crash(context, LEADER, HEARTBEAT)) };
         timeout(WAIT_TIMEOUT, detection).await.expect("the crash is not detected");
     }
 
@@ -302,7 +299,7 @@ mod tests {
         for is_registered in [true, false] {
             let (other_listener, outdated_member) = listen_as_member().await;
             let (listener, address) = listen_as_member().await;
-            let identities = if is_registered {
+            let context = if is_registered {
                 follower_identities(LOCAL.directory_id, &address, &outdated_member)
             } else {
                 follower_identities(LOCAL.directory_id, &outdated_member, &address)
@@ -320,7 +317,7 @@ mod tests {
                 }
             };
             tokio::select! {
-                detection = timeout(WAIT_TIMEOUT, wait_for_crash(&identities, LEADER, HEARTBEAT)) => {
+                detection = timeout(WAIT_TIMEOUT, wait_for_crash(&context, LEADER, HEARTBEAT)) => {
                     detection.expect("the crash is not detected");
                 }
                 _ = futures::future::join(leader, other_node) => unreachable!("neither of them ends"),
@@ -333,13 +330,12 @@ mod tests {
         let (listener, address) = listen_as_member().await;
         let (_socket, new_address) = refusing_address();
         let (_other_socket, configured_member) = refusing_address();
-        let identities = &follower_identities(LOCAL.directory_id, &address, &configured_member);
+        let context = &follower_identities(LOCAL.directory_id, &address, &configured_member);
         let leader = async move {
             let _stream = accept_hello(&listener, LEADER).await;
-            set_members(identities, LOCAL.directory_id, &new_address);
+            set_members(context, LOCAL.directory_id, &new_address);
         };
-        let detection =
-            async { tokio::join!(leader, wait_for_crash(identities, LEADER, HEARTBEAT)) };
+        let detection = async { tokio::join!(leader, wait_for_crash(context, LEADER, HEARTBEAT)) };
         timeout(WAIT_TIMEOUT, detection).await.expect("the crash is not detected");
     }
 
@@ -353,7 +349,7 @@ mod tests {
             } else {
                 (&outdated_member, &address)
             };
-            let identities =
+            let context =
                 follower_identities(LOCAL.directory_id, registered_member, configured_member);
             // After the first connection a firewall ends each one before its Hello has a response.
             let leader = async {
@@ -363,7 +359,7 @@ mod tests {
                 }
             };
             tokio::select! {
-                () = wait_for_crash(&identities, LEADER, HEARTBEAT) => panic!("the leader is running"),
+                () = wait_for_crash(&context, LEADER, HEARTBEAT) => panic!("the leader is running"),
                 attempts = timeout(WAIT_TIMEOUT, leader) => attempts.expect("the watch has ended"),
             }
         }

@@ -19,7 +19,7 @@ use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::member_signs::MemberEvent;
 use crate::quorum::membership::voter_change_log_lines;
 use crate::quorum::openraft_types::{Member, Membership, TypeConfig, Vote, kafka_node_id};
-use crate::quorum::peers::peer_identities::PeerIdentities;
+use crate::quorum::peers::quorum_context::QuorumContext;
 use yakt_core::base::ids::Voter;
 
 /// A sync that has been running for this long keeps openraft from reporting a new vote.
@@ -27,7 +27,7 @@ const BLOCKING_SYNC_TIME: Duration = Duration::from_millis(500);
 
 pub(crate) struct RoleReporter {
     pub(super) leadership: Leadership,
-    identities: PeerIdentities,
+    context: QuorumContext,
     log: RaftLog,
     outdated_addresses: OutdatedAddresses,
     silence_max: Duration,
@@ -40,7 +40,7 @@ pub(crate) struct RoleReporter {
 impl RoleReporter {
     pub(crate) fn new(
         leadership: Leadership,
-        identities: PeerIdentities,
+        context: QuorumContext,
         log: RaftLog,
         outdated_addresses: OutdatedAddresses,
         silence_max: Duration,
@@ -48,7 +48,7 @@ impl RoleReporter {
         Self {
             voters: leadership.current_voters(),
             leadership,
-            identities,
+            context,
             log,
             outdated_addresses,
             silence_max,
@@ -68,8 +68,8 @@ impl RoleReporter {
         self.log_voter_changes();
         let newest = raft.membership_config.membership();
         let committed = raft.committed_membership_config.membership();
-        self.identities.note_former_addresses(newest, committed);
-        self.identities.set_membership(newest);
+        self.context.note_former_addresses(newest, committed);
+        self.context.set_membership(newest);
         if self.log.writer().sync_times().running_time() > BLOCKING_SYNC_TIME {
             self.unsynced_vote =
                 newer_vote(self.unsynced_vote, newer_vote(self.log.vote(), leader_vote));
@@ -85,7 +85,7 @@ impl RoleReporter {
         });
         let silence_max = self.silence_max;
         let leader = elected_leader.filter(|id| {
-            *id == raft.id || self.identities.membership().has_leader_contact(silence_max)
+            *id == raft.id || self.context.membership().has_leader_contact(silence_max)
         });
         let lost_leader = elected_leader.filter(|_| leader.is_none());
         if let Some(leader) = lost_leader.filter(|_| !self.is_leader_lost) {
@@ -99,11 +99,11 @@ impl RoleReporter {
         self.leadership.on_role_change(RaftRole { term: vote.leader_id.term, leader, is_removed });
         // The machine must not see this node lead before it knows that it has served as a voter.
         if leader == Some(raft.id) {
-            self.identities.note(MemberEvent::ServedAsVoter);
+            self.context.note(MemberEvent::ServedAsVoter);
         }
-        self.identities.set_committed_membership(committed);
-        self.identities.note(MemberEvent::Leader(leader));
-        let must_be_added_again = self.identities.membership().local().must_be_added_again();
+        self.context.set_committed_membership(committed);
+        self.context.note(MemberEvent::Leader(leader));
+        let must_be_added_again = self.context.membership().local().must_be_added_again();
         if is_removed && !self.is_exclusion_logged {
             tracing::warn!("this node was removed from the quorum");
         } else if must_be_added_again && !self.is_exclusion_logged {
@@ -119,7 +119,7 @@ impl RoleReporter {
         let members = newest.nodes().map(|(id, member)| (kafka_node_id(*id), member.clone()));
         let applied_members = self.voters.iter().map(|voter| (voter.id, Member::from(voter)));
         let entries: Vec<_> = members.chain(applied_members).collect();
-        let (former, leader) = (&self.identities.addresses().former, leader.map(kafka_node_id));
+        let (former, leader) = (&self.context.addresses().former, leader.map(kafka_node_id));
         self.outdated_addresses.update(&entries, former, leader, Instant::now());
     }
 
@@ -131,7 +131,7 @@ impl RoleReporter {
         for line in voter_change_log_lines::describe_voter_changes(&previous_voters, &self.voters) {
             tracing::info!("{line}");
         }
-        let local_id = kafka_node_id(self.identities.local_key().node_id);
+        let local_id = kafka_node_id(self.context.local_key().node_id);
         if let Some(advice) = voter_change_log_lines::advice_after_address_change(
             local_id,
             &previous_voters,

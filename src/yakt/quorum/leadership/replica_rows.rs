@@ -12,7 +12,7 @@ use crate::quorum::apply::committed_log_reader::StoredLogHistory;
 use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::membership::observers::ObserverFeed;
 use crate::quorum::openraft_types::{Member, TypeConfig, kafka_node_id};
-use crate::quorum::peers::peer_identities::PeerIdentities;
+use crate::quorum::peers::quorum_context::QuorumContext;
 use crate::quorum::publisher::Publisher;
 use yakt_core::base::ids::{Millis, ReplicaState};
 use yakt_core::base::locks::lock;
@@ -31,7 +31,7 @@ pub(crate) struct ReplicaRows {
     pub(crate) raft: Raft<TypeConfig, StateMachine>,
     pub(crate) publisher: Publisher,
     pub(crate) history: StoredLogHistory,
-    pub(crate) identities: PeerIdentities,
+    pub(crate) context: QuorumContext,
     pub(crate) observers: ObserverFeed,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) caught_up_times: Arc<Mutex<BTreeMap<u64, CaughtUpTime>>>,
@@ -112,8 +112,7 @@ impl ReplicaRows {
             let time_before = |age: Duration| now - age.as_millis() as Millis;
             let last_ack_ms = if is_local { now } else { silence.map_or(-1, time_before) };
             let is_syncing = silence.is_some_and(|silence| silence > SYNC_WAIT_TIME);
-            let answer_age =
-                self.identities.round_trips().last_answer_age(*id).filter(|_| is_syncing);
+            let answer_age = self.context.round_trips().last_answer_age(*id).filter(|_| is_syncing);
             let last_fetch_ms = last_ack_ms.max(answer_age.map_or(-1, time_before));
             let caught_up_time = last_caught_up.entry(*id).or_default();
             let caught_up_at = caught_up_time.update(match_index, metrics.last_log_index, ticks);

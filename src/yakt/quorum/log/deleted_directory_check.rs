@@ -19,6 +19,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 pub(crate) async fn watch_directory(directory: PathBuf, fault: FaultHandler) {
     let store = directory.join(STORE_DIR);
     let read_identity = |store: PathBuf| spawn_blocking(move || device_and_inode(&store));
+    // Without the identity of the directory there is nothing to compare. A failing disk ends the node by its writes.
     let Ok(Ok(initial_inode)) = read_identity(store.clone()).await else { return };
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -26,6 +27,7 @@ pub(crate) async fn watch_directory(directory: PathBuf, fault: FaultHandler) {
             Ok(Ok(current_inode)) => current_inode != initial_inode,
             // Other errors say nothing about the open files.
             Ok(Err(error)) => error.kind() == io::ErrorKind::NotFound,
+            // The runtime stops.
             Err(_) => return,
         };
         if is_deleted {

@@ -73,6 +73,7 @@ impl DiskReserve {
     pub(crate) fn create_if_missing(&self, space: DiskSpace) -> io::Result<()> {
         let is_present = |bytes: &u64| self.bytes() >= *bytes;
         let Some(bytes) = space.wanted_reserve_bytes().filter(|bytes| !is_present(bytes)) else {
+            // The reserve exists, or the disk is too full for one.
             return Ok(());
         };
         Ok(fallocate(File::create(&self.path)?, FallocateFlags::empty(), 0, bytes)?)

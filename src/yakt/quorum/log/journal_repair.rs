@@ -41,11 +41,13 @@ const TRAILER: &[u8] = b"FJL\x03";
 /// was one; `false` also if it cannot be the result of a power loss.
 pub(crate) fn truncate_torn_tail(store: &Path) -> Result<bool> {
     let Some(path) = newest_journal(store)? else {
+        // A new store has no journal yet.
         return Ok(false);
     };
     let bytes = read_bounded(&path, JOURNAL_FILE_BYTES_MAX)
         .with_context(|| format!("cannot read {}", path.display()))?;
     let Some(end) = torn_tail_start(&bytes) else {
+        // The journal is complete, or has damage that no power loss causes.
         return Ok(false);
     };
     let truncate = || -> std::io::Result<()> {

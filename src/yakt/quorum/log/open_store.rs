@@ -290,6 +290,7 @@ fn extend_log_into_history(
     history_floor: u64,
 ) -> Result<()> {
     if log_state.purged_id <= snapshot {
+        // The log begins at or before the end of the snapshot, as it must.
         return Ok(());
     }
     let first_needed_index = snapshot.map_or(0, |last_id| last_id.index + 1);
@@ -322,6 +323,7 @@ fn verify_entries(
     snapshot: Option<LogId>,
 ) -> Result<Option<Membership>> {
     let Some(last_id) = log_state.last_id else {
+        // The log is empty.
         return Ok(None);
     };
     let mut membership = None;

@@ -147,6 +147,7 @@ impl QuorumState {
             .committed_id
             .is_some_and(|current_watermark| current_watermark.index >= to.index)
         {
+            // The watermark never goes back, although a restarted node learns of commits again.
             return Ok(());
         }
         self.write(HardState { committed_id: Some(to), ..self.hard_state })
@@ -245,10 +246,12 @@ fn read_slot(file: &File, position: u64) -> Option<(u64, HardState)> {
     file.read_exact_at(&mut slot, position).ok()?;
     let (body, crc) = slot.split_at(SLOT_BYTES - 4);
     if crc32c::crc32c(body).to_be_bytes() != crc {
+        // A power loss has torn this slot. The other one has the state before.
         return None;
     }
     let mut input = ByteReader(Bytes::copy_from_slice(body));
     if *input.read_bytes(4).ok()? != *MAGIC {
+        // The slot was never written.
         return None;
     }
     let sequence = input.read_u64().ok()?;

@@ -199,6 +199,7 @@ impl WriterThread {
             callback.complete(Err(self.fault_handler.to_io_error()));
         }
         if group.should_stop {
+            // The node stops anyway, so no further operation waits for its error.
             return;
         }
         loop {
@@ -277,6 +278,7 @@ impl WriterThread {
             progress.written_signal.notify_waiters();
         }
         let Some(vote) = group.vote else {
+            // The group has no vote to note.
             return Ok(());
         };
         // The watermark first, so that the sync of the vote covers it.

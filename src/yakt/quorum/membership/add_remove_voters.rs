@@ -30,7 +30,7 @@ use crate::quorum::peers::connect;
 use crate::quorum::peers::hello;
 use crate::quorum::peers::link_progress::PeerLinks;
 use crate::quorum::peers::peer_connection::PeerConnection;
-use crate::quorum::peers::peer_identities::PeerIdentities;
+use crate::quorum::peers::quorum_context::QuorumContext;
 use yakt_core::base::ids::{BrokerId, Endpoint, Uuid, Voter};
 use yakt_core::base::locks::lock;
 use yakt_core::base::refusal::{self, Refusal};
@@ -45,7 +45,7 @@ const REPLACE_DELAY: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub(crate) struct VoterManager {
     changes: MembershipChanges,
-    identities: PeerIdentities,
+    context: QuorumContext,
     log: RaftLog,
     settings: Arc<Settings>,
     /// Silent members whose place another node requested: since when they are silent, and when the last
@@ -62,10 +62,10 @@ impl VoterManager {
         settings: Arc<Settings>,
     ) -> Self {
         let time_limit = settings.controller_quorum_request_timeout_ms.unsigned_abs();
-        let identities = latencies.identities.clone();
+        let context = latencies.context.clone();
         let changes =
             MembershipChanges::new(raft, links, latencies, Duration::from_millis(time_limit));
-        Self { changes, identities, log, settings, unresponsive_members: Arc::default() }
+        Self { changes, context, log, settings, unresponsive_members: Arc::default() }
     }
 
     /// AddRaftVoter: the checks that need raft, then both steps of the change. A change that takes too long
@@ -90,7 +90,7 @@ impl VoterManager {
             return Err(refusal::voters_not_ready());
         }
         let member = Member::from(&voter);
-        let security = self.identities.connection_security();
+        let security = self.context.connection_security();
         let connect_attempt = PeerConnection::open(security, &member, REQUEST_TIMEOUT);
         self.check_identity(id, &member, connect_attempt).await.map_err(|error| {
             unchanged_voters_error(&format!("node {id} cannot become a voter: {error:#}"))
@@ -106,7 +106,7 @@ impl VoterManager {
     fn is_replaceable(&self, id: u64) -> bool {
         let mut unresponsive_members = lock(&self.unresponsive_members);
         // This node is running, whatever raft records about its own heartbeats.
-        if id == self.identities.local_key().node_id || self.changes.is_responsive(id) {
+        if id == self.context.local_key().node_id || self.changes.is_responsive(id) {
             unresponsive_members.remove(&id);
             return false;
         }
@@ -169,14 +169,14 @@ impl VoterManager {
     ) -> Result<()> {
         let identity = ReplicaKey { node_id: id, directory_id: member.directory_id };
         ensure!(
-            !self.identities.excluded_directories().contains(identity),
+            !self.context.excluded_directories().contains(identity),
             "it runs on the directory that yakt recover excluded, whose log is not that of this \
              quorum. Move that directory away, and start the node with an empty one"
         );
         let mut connection = connect_attempt.await?;
         connection.time_limit = REQUEST_TIMEOUT;
         let (peer_reply, hello) =
-            hello::send_hello(&self.identities, &mut connection, id, member, "").await?;
+            hello::send_hello(&self.context, &mut connection, id, member, "").await?;
         ensure!(peer_reply.status == PeerStatus::Accepted, "its status is {:?}", peer_reply.status);
         ensure!(
             peer_reply.identity.directory_id == member.directory_id,
@@ -186,17 +186,17 @@ impl VoterManager {
             !hello.is_some_and(|hello| hello.is_only_voter),
             "it has a quorum of its own: format it with --no-initial-controllers to join this one"
         );
-        status_request::check_can_follow(&self.identities, &self.log, &mut connection, id, member)
+        status_request::check_can_follow(&self.context, &self.log, &mut connection, id, member)
             .await
     }
 
     /// Carries out the repairs of `repairs.rs` whenever this node leads.
     pub(crate) async fn run_repair_loop(self) {
-        let (mut logged_nodes, mut signs) = (BTreeSet::new(), self.identities.watch_signs());
+        let (mut logged_nodes, mut signs) = (BTreeSet::new(), self.context.watch_signs());
         loop {
             let is_signal = time::timeout(CHECK_INTERVAL, signs.changed()).await.is_ok();
             if self.changes.can_change_membership()
-                && !(is_signal && self.identities.membership().other_members().is_empty())
+                && !(is_signal && self.context.membership().other_members().is_empty())
                 && let Err(error) = self.repair_membership(&mut logged_nodes).await
             {
                 tracing::warn!("cannot repair the voter set yet: {error:#}");
@@ -206,14 +206,14 @@ impl VoterManager {
 
     async fn repair_membership(&self, logged_nodes: &mut BTreeSet<u64>) -> Result<()> {
         let Some(stored) = self.changes.committed_membership() else { return Ok(()) };
-        let ReplicaKey { node_id: local_id, directory_id } = self.identities.local_key();
+        let ReplicaKey { node_id: local_id, directory_id } = self.context.local_key();
         let report = |id, member: &Member| match id == local_id {
             true => MemberReport::Own(
                 local_member(&self.settings, Some(member))
                     .map(|own| Member { directory_id, ..own }),
             ),
             false => MemberReport::Peer {
-                last_reply: self.identities.last_reply(id),
+                last_reply: self.context.last_reply(id),
                 is_responsive: self.changes.is_responsive(id),
             },
         };
@@ -261,7 +261,7 @@ impl VoterManager {
             "one of two voters cannot be added again, because the change needs its vote. Restore its directory from a backup"
         );
         let attempt =
-            connect::connect_to_member(&self.identities, id, member.clone(), REQUEST_TIMEOUT);
+            connect::connect_to_member(&self.context, id, member.clone(), REQUEST_TIMEOUT);
         self.check_identity(id, member, attempt).await
     }
 

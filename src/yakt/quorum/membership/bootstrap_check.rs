@@ -16,8 +16,8 @@ use crate::quorum::peers::configured_addresses::configured_members;
 use crate::quorum::peers::connect::contact_after;
 use crate::quorum::peers::hello::{RESPONSE_TIMEOUT, send_hello};
 use crate::quorum::peers::peer_connection::PeerConnection;
-use crate::quorum::peers::peer_identities::PeerIdentities;
 use crate::quorum::peers::peer_reply::PeerReply;
+use crate::quorum::peers::quorum_context::QuorumContext;
 use crate::security::ConnectionSecurity;
 use yakt_core::base::ids::{BrokerId, Voter};
 use yakt_core::observations::quorum_observation::{HOW_TO_BEGIN_AGAIN, PeerContact};
@@ -56,14 +56,14 @@ pub(super) fn initial_contact(response: &Result<VoterResponse>) -> PeerContact {
 
 /// Asks all other voters. With `log`, voters without data also say how they were formatted.
 pub(crate) async fn query_voters(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     voters: &BTreeMap<u64, Member>,
     voters_text: &str,
     log: Option<&RaftLog>,
 ) -> HelloResponses {
-    let other_voters = voters.iter().filter(|(id, _)| **id != identities.local_key().node_id);
+    let other_voters = voters.iter().filter(|(id, _)| **id != context.local_key().node_id);
     let requests = other_voters.map(|(id, member)| async move {
-        (*id, query_voter(identities, *id, member, voters_text, log).await)
+        (*id, query_voter(context, *id, member, voters_text, log).await)
     });
     join_all(requests).await.into_iter().collect()
 }
@@ -79,7 +79,7 @@ pub(crate) async fn voters_with_log(
         node_id: raft_node_id(settings.node_id),
         directory_id: settings.identity.directory_id,
     };
-    let identities = PeerIdentities::new(
+    let context = QuorumContext::new(
         settings.identity.cluster_id.clone(),
         local_key,
         security,
@@ -88,9 +88,9 @@ pub(crate) async fn voters_with_log(
     let known_members =
         voters.iter().map(|voter| (raft_node_id(voter.id), Member::from(voter))).collect();
     let configured_voters = configured_members(settings);
-    let known_responses = query_voters(&identities, &known_members, "", None);
+    let known_responses = query_voters(&context, &known_members, "", None);
     let (known_responses, configured_responses) =
-        join(known_responses, query_voters(&identities, &configured_voters, "", None)).await;
+        join(known_responses, query_voters(&context, &configured_voters, "", None)).await;
     let has_log = |(_, response): &(u64, Result<VoterResponse>)| {
         matches!(
             response,
@@ -106,30 +106,30 @@ pub(crate) async fn voters_with_log(
 }
 
 async fn query_voter(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     id: u64,
     member: &Member,
     voters_text: &str,
     log: Option<&RaftLog>,
 ) -> Result<VoterResponse> {
     let mut connection =
-        PeerConnection::open(identities.connection_security(), member, RESPONSE_TIMEOUT).await?;
+        PeerConnection::open(context.connection_security(), member, RESPONSE_TIMEOUT).await?;
     let exchange = async {
         let (peer_reply, hello) =
-            send_hello(identities, &mut connection, id, member, voters_text).await?;
+            send_hello(context, &mut connection, id, member, voters_text).await?;
         if peer_reply.status == PeerStatus::OtherIdentity && peer_reply.identity.node_id == id {
             // It has another directory than the initial voters name. That one may hold the log.
             let reported_member =
                 Member { directory_id: peer_reply.identity.directory_id, ..member.clone() };
             let (_, hello) =
-                send_hello(identities, &mut connection, id, &reported_member, voters_text).await?;
+                send_hello(context, &mut connection, id, &reported_member, voters_text).await?;
             return Ok(VoterResponse { peer_reply, hello, is_formatted: false });
         }
         let is_empty = hello.is_some_and(|hello| hello.is_empty);
         if let Some(log) = log.filter(|_| is_empty) {
-            status_request::request_formats(identities, log, &mut connection, id, member).await?;
+            status_request::request_formats(context, log, &mut connection, id, member).await?;
         }
-        let is_formatted = is_empty && identities.divergence().is_formatted(id);
+        let is_formatted = is_empty && context.divergence().is_formatted(id);
         Ok(VoterResponse { peer_reply, hello, is_formatted })
     };
     tokio::time::timeout(RESPONSE_TIMEOUT, exchange)

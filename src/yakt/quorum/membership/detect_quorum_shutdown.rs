@@ -16,7 +16,7 @@ use tokio::time::{Instant, timeout};
 use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::PeerStatus;
 use crate::quorum::peers::connect;
-use crate::quorum::peers::peer_identities::PeerIdentities;
+use crate::quorum::peers::quorum_context::QuorumContext;
 use yakt_core::base::locks::lock;
 
 /// A voter that does not answer within this time is not reachable. It allows a connection, TLS and a request at a
@@ -46,13 +46,13 @@ impl QuorumShutdown {
 
     /// Reports the shutdown of this node to the other voters. Returns whether so many of them are shutting
     /// down that no quorum remains.
-    pub(crate) async fn is_quorum_stopping(&self, identities: &PeerIdentities) -> bool {
+    pub(crate) async fn is_quorum_stopping(&self, context: &QuorumContext) -> bool {
         // Before the others are asked: if two nodes ask each other at once, at least one of them learns about
         // the other.
         self.0.is_local_stopping.store(true, Ordering::SeqCst);
-        let other_voters = identities.membership().other_voters();
+        let other_voters = context.membership().other_voters();
         let requests = other_voters.iter().map(|id| async {
-            match timeout(RESPONSE_TIMEOUT, announce_shutdown(identities, *id)).await {
+            match timeout(RESPONSE_TIMEOUT, announce_shutdown(context, *id)).await {
                 Ok(Ok(true)) => VoterShutdownState::Stopping,
                 Ok(Ok(false)) => VoterShutdownState::Running,
                 _ if self.is_stopping(*id) => VoterShutdownState::Stopping,
@@ -85,9 +85,9 @@ fn is_majority_lost(other_voters: &[VoterShutdownState]) -> bool {
 }
 
 /// Reports the shutdown of this node to another one. Returns whether that one is shutting down, too.
-async fn announce_shutdown(identities: &PeerIdentities, id: u64) -> Result<bool> {
+async fn announce_shutdown(context: &QuorumContext, id: u64) -> Result<bool> {
     let request = connect::exchange_request(
-        identities,
+        context,
         id,
         RESPONSE_TIMEOUT,
         peer_messages::SHUTDOWN_NOTICE,

@@ -26,7 +26,7 @@ use crate::quorum::member_signs::MemberEvent;
 use crate::quorum::openraft_types::{Member, TypeConfig, kafka_node_id};
 use crate::quorum::peers::configured_addresses::local_member;
 use crate::quorum::peers::connect::contact_after;
-use crate::quorum::peers::peer_identities::PeerIdentities;
+use crate::quorum::peers::quorum_context::QuorumContext;
 use crate::quorum::publisher::Publisher;
 use crate::system::environment::spawn_blocking;
 use yakt_core::base::files::{read_small_text, write_durably};
@@ -44,7 +44,7 @@ const STEP_INTERVALS: (Duration, Duration) =
 
 pub(crate) struct MembershipDriver {
     pub(crate) raft: Raft<TypeConfig, StateMachine>,
-    pub(crate) identities: PeerIdentities,
+    pub(crate) context: QuorumContext,
     pub(crate) log: RaftLog,
     pub(crate) publisher: Publisher,
     pub(crate) settings: Arc<Settings>,
@@ -56,8 +56,8 @@ pub(crate) struct MembershipDriver {
 impl MembershipDriver {
     /// Reads what the directory has seen, before any request arrives. The future runs until the node stops.
     pub(crate) fn start(self) -> impl Future<Output = Result<()>> {
-        let (settings, security) = (&self.settings, self.identities.connection_security());
-        let local_id = self.identities.local_key().node_id;
+        let (settings, security) = (&self.settings, self.context.connection_security());
+        let local_id = self.context.local_key().node_id;
         let is_initial = self.initial_members.contains_key(&local_id);
         let find_nearby_log = || NearbyLog::find(settings, Some(&settings.identity.cluster_id));
         let nearby_log = self.log.is_empty().then(find_nearby_log).flatten();
@@ -75,9 +75,9 @@ impl MembershipDriver {
         let path = settings.metadata_log_dir.join(SIGHTING_FILE);
         if path.exists() {
             let id = read_small_text(&path).ok().and_then(|text| text.trim().parse().ok());
-            self.identities.note(MemberEvent::LogSeenAt(id.unwrap_or(local_id)));
+            self.context.note(MemberEvent::LogSeenAt(id.unwrap_or(local_id)));
         }
-        self.identities.note(MemberEvent::Started {
+        self.context.note(MemberEvent::Started {
             initial_voter_count: setup.initial_voter_count,
             has_nearby_log: setup.nearby_log.is_some(),
         });
@@ -85,7 +85,7 @@ impl MembershipDriver {
     }
 
     async fn run(self, mut machine: MembershipMachine) -> Result<()> {
-        let (mut signs, mut wait_reason) = (self.identities.watch_signs(), WaitReason::new());
+        let (mut signs, mut wait_reason) = (self.context.watch_signs(), WaitReason::new());
         let (mut running, mut metrics) = (FuturesUnordered::new(), self.raft.server_metrics());
         loop {
             let (facts, now) = (self.facts(), Instant::now());
@@ -112,22 +112,21 @@ impl MembershipDriver {
     }
 
     fn facts(&self) -> MemberFacts {
-        let (identities, state) = (&self.identities, self.publisher.current_state());
-        let local_id = identities.local_key().node_id;
+        let (context, state) = (&self.context, self.publisher.current_state());
+        let local_id = context.local_key().node_id;
         // openraft does not send a node the entry that removes it.
         let silence_max = Duration::from_millis(self.settings.raft_election_max_ms);
-        let has_moved = identities.membership().member(local_id).is_some_and(|entry| {
+        let has_moved = context.membership().member(local_id).is_some_and(|entry| {
             local_member(&self.settings, Some(&entry))
                 .is_some_and(|own| own.endpoints != entry.endpoints)
         });
         MemberFacts {
-            signs: identities.signs(),
+            signs: context.signs(),
             has_log: !self.log.is_empty(),
-            status: identities.membership().local().status(),
+            status: context.membership().local().status(),
             leads: self.raft.is_leader(),
             has_leader: state.quorum.leader.is_some(),
-            has_outdated_entry: has_moved
-                || !identities.membership().has_leader_contact(silence_max),
+            has_outdated_entry: has_moved || !context.membership().has_leader_contact(silence_max),
             knows_other_log: state.divergence.is_some(),
             is_migrated: state.is_transferred(),
         }
@@ -137,7 +136,7 @@ impl MembershipDriver {
         let stored = Arc::clone(&self.raft.server_metrics().borrow_watched().membership_config);
         let voter_sets = stored.membership().get_joint_config().iter();
         let do_members_agree = facts.has_leader && !self.has_diverged_member();
-        let mut observed = lock(self.identities.observation());
+        let mut observed = lock(self.context.observation());
         observed.needs_vote = !machine.is_plain_observer();
         observed.do_members_agree = do_members_agree;
         observed.is_no_member = !facts.status.is_member();
@@ -156,12 +155,12 @@ impl MembershipDriver {
 
     /// Whether a node with another log is a member, or answers in the place of one.
     fn has_diverged_member(&self) -> bool {
-        self.identities.membership().other_members().into_iter().any(|id| {
-            let divergence = self.identities.divergence();
-            let directory = self.identities.membership().member_directory(id).unwrap_or_default();
+        self.context.membership().other_members().into_iter().any(|id| {
+            let divergence = self.context.divergence();
+            let directory = self.context.membership().member_directory(id).unwrap_or_default();
             // A node on another host may only have the id of a member that is down.
             let contact =
-                lock(self.identities.observation()).contacts.get(&kafka_node_id(id)).copied();
+                lock(self.context.observation()).contacts.get(&kafka_node_id(id)).copied();
             let is_replaced = contact == Some(PeerContact::OtherDirectory);
             divergence.is_node_diverged(id, directory)
                 || is_replaced && divergence.is_node_diverged(id, Uuid::nil())
@@ -174,18 +173,18 @@ impl MembershipDriver {
         task: MemberTask,
         machine: &MembershipMachine,
     ) -> BoxFuture<'a, Result<TaskOutcome>> {
-        let Self { raft, identities, log, settings, .. } = self;
+        let Self { raft, context, log, settings, .. } = self;
         let (stage, own_address) =
             (machine.stage, machine.survey.as_ref().and_then(|it| it.own_address));
         match task {
             MemberTask::CompareLogs => {
                 let work = Box::pin(self.compare_logs(stage, own_address));
-                Box::pin(async move { Ok(identities.divergence().time_comparison(work).await) })
+                Box::pin(async move { Ok(context.divergence().time_comparison(work).await) })
             }
             MemberTask::BeginLog => {
                 let responses = machine.survey.as_ref().map(|survey| &survey.initial_voters);
                 let members = quorum_bootstrap::with_directories(&self.initial_members, responses);
-                let work = quorum_bootstrap::begin_log(raft, members, identities.clock().now());
+                let work = quorum_bootstrap::begin_log(raft, members, context.clock().now());
                 Box::pin(async move { work.await.map(|()| TaskOutcome::Done) })
             }
             MemberTask::ExitBesideLog => {
@@ -193,7 +192,7 @@ impl MembershipDriver {
                 Box::pin(async move { Err(anyhow!(reason)) })
             }
             MemberTask::RenewDirectoryId => Box::pin(async move {
-                reused_directory_id::renew(identities, settings).await.map(|()| TaskOutcome::Done)
+                reused_directory_id::renew(context, settings).await.map(|()| TaskOutcome::Done)
             }),
             MemberTask::StoreSighting(id) => Box::pin(async move {
                 let path = settings.metadata_log_dir.join(SIGHTING_FILE);
@@ -202,34 +201,34 @@ impl MembershipDriver {
                 Ok(TaskOutcome::Done)
             }),
             MemberTask::AskToJoin => {
-                Box::pin(async move { Ok(join::request_join(identities, settings).await) })
+                Box::pin(async move { Ok(join::request_join(context, settings).await) })
             }
             MemberTask::Observe => Box::pin(async move {
-                Ok(observers::observe(raft, identities, log, settings, &*self.sink).await)
+                Ok(observers::observe(raft, context, log, settings, &*self.sink).await)
             }),
             MemberTask::ReportAddress => Box::pin(async move {
-                join::announce_address(raft, identities, settings).await;
+                join::announce_address(raft, context, settings).await;
                 Ok(TaskOutcome::Done)
             }),
         }
     }
 
     async fn compare_logs(&self, stage: Stage, own_address: Option<SocketAddr>) -> TaskOutcome {
-        let Self { identities, log, settings, .. } = self;
+        let Self { context, log, settings, .. } = self;
         let no_voters = BTreeMap::new();
         let voters = if stage == Stage::Forming { &self.initial_members } else { &no_voters };
         // Members compare their logs anyway. But without a leader, all may have moved to each other's addresses.
         let has_leader = self.publisher.current_state().quorum.leader.is_some();
         let mut asked_members =
-            if has_leader { identities.membership().members() } else { Vec::new() };
+            if has_leader { context.membership().members() } else { Vec::new() };
         let own = own_address.filter(|_| has_leader);
         asked_members.extend(own.map(|it| Member::from_address(&it.ip().to_string(), it.port())));
         asked_members.extend(voters.values().filter(|_| voters.len() > 1).cloned());
         let text = quorum_bootstrap::voters_text(voters);
         let log_if_formatted = settings.identity.is_formatted_by_administrator.then_some(log);
         let (responses, mut survey) = tokio::join!(
-            query_voters(identities, voters, &text, log_if_formatted),
-            known_servers::compare_logs(identities, log, settings, &asked_members)
+            query_voters(context, voters, &text, log_if_formatted),
+            known_servers::compare_logs(context, log, settings, &asked_members)
         );
         let mut errors = responses.values().filter_map(|it| it.as_ref().err());
         survey.has_silent_server |= errors.any(|it| contact_after(it) == PeerContact::Silent);

@@ -28,7 +28,7 @@ use crate::quorum::peers::configured_addresses::local_member;
 use crate::quorum::peers::connect;
 use crate::quorum::peers::connect::CONNECT_TIMEOUT;
 use crate::quorum::peers::hello;
-use crate::quorum::peers::peer_identities::PeerIdentities;
+use crate::quorum::peers::quorum_context::QuorumContext;
 use yakt_core::base::ids::ApiKey;
 use yakt_core::settings::Settings;
 
@@ -38,15 +38,14 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 const VERSION: i16 = 0;
 
 /// Asks the servers in the order in which they answer, until one accepts.
-pub(super) async fn request_join(identities: &PeerIdentities, settings: &Settings) -> TaskOutcome {
-    let mut servers = connect_to_servers(identities, configured_servers(settings), &[]);
+pub(super) async fn request_join(context: &QuorumContext, settings: &Settings) -> TaskOutcome {
+    let mut servers = connect_to_servers(context, configured_servers(settings), &[]);
     let mut failures = BTreeMap::<String, anyhow::Error>::new();
     while let Some((name, server)) = servers.next().await {
-        if identities.membership().local().status().is_member() || identities.signs().has_been_voter
-        {
+        if context.membership().local().status().is_member() || context.signs().has_been_voter {
             return TaskOutcome::Done;
         }
-        let Err(error) = send_add_voter(identities, settings, server).await else {
+        let Err(error) = send_add_voter(context, settings, server).await else {
             return TaskOutcome::Done;
         };
         // A refusal is more useful than the silence at another address of the name.
@@ -67,13 +66,13 @@ struct JoinRefused {
 }
 
 async fn send_add_voter(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     settings: &Settings,
     server: Result<KnownServer>,
 ) -> Result<()> {
     let mut connection = server?.connection;
     let mut body = BytesMut::new();
-    let directory_id = identities.local_key().directory_id;
+    let directory_id = context.local_key().directory_id;
     request_to_add_node(settings)?
         .with_voter_directory_id(directory_id)
         .encode(&mut body, VERSION)?;
@@ -112,23 +111,21 @@ pub(crate) fn request_to_add_node(settings: &Settings) -> Result<AddRaftVoterReq
 /// is known, otherwise to all members.
 pub(super) async fn announce_address(
     raft: &Raft<TypeConfig, StateMachine>,
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     settings: &Settings,
 ) {
-    let Some(registered_member) = identities.membership().member(identities.local_key().node_id)
-    else {
+    let Some(registered_member) = context.membership().member(context.local_key().node_id) else {
         return;
     };
     let own_member = local_member(settings, Some(&registered_member))
         .unwrap_or_else(|| registered_member.clone());
     let timeout_ms = settings.controller_quorum_fetch_timeout_ms.unsigned_abs();
-    let has_contact = identities.membership().has_leader_contact(Duration::from_millis(timeout_ms));
+    let has_contact = context.membership().has_leader_contact(Duration::from_millis(timeout_ms));
     let leader = raft.current_leader().await.filter(|_| has_contact);
-    for id in leader.map_or_else(|| identities.membership().other_members(), |leader| vec![leader])
-    {
+    for id in leader.map_or_else(|| context.membership().other_members(), |leader| vec![leader]) {
         let write_body = |out: &mut Vec<u8>| raft_values::write_member(out, &own_member);
         match connect::exchange_request(
-            identities,
+            context,
             id,
             RESPONSE_TIMEOUT,
             peer_messages::UPDATE_ENDPOINTS,
@@ -138,7 +135,7 @@ pub(super) async fn announce_address(
         {
             Ok((PeerStatus::Accepted, _)) => break,
             Ok((PeerStatus::UnknownSender, _)) => {
-                identities.membership().set_removed(true);
+                context.membership().set_removed(true);
                 break;
             }
             Ok(_) => {}
@@ -151,13 +148,13 @@ pub(super) async fn announce_address(
 
 /// Sends Hello to all members and waits for each only as long as a connection takes. A node that learns that
 /// it is known under another directory id does not create a quorum.
-pub(crate) async fn send_hello_to_members(identities: &PeerIdentities) {
-    let announcements = identities.membership().other_members().into_iter().map(|id| async move {
+pub(crate) async fn send_hello_to_members(context: &QuorumContext) {
+    let announcements = context.membership().other_members().into_iter().map(|id| async move {
         let registered_member =
-            identities.membership().member(id).context("it is no longer a member")?;
+            context.membership().member(id).context("it is no longer a member")?;
         let connect_attempt =
-            connect::connect_to_member(identities, id, registered_member.clone(), CONNECT_TIMEOUT);
-        hello::send_hello(identities, &mut connect_attempt.await?, id, &registered_member, "").await
+            connect::connect_to_member(context, id, registered_member.clone(), CONNECT_TIMEOUT);
+        hello::send_hello(context, &mut connect_attempt.await?, id, &registered_member, "").await
     });
     time::timeout(CONNECT_TIMEOUT, join_all(announcements)).await.ok();
 }

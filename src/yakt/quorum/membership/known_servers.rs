@@ -18,7 +18,7 @@ use crate::quorum::peers::connect::contact_after;
 use crate::quorum::peers::former_addresses::addresses_before_recovery;
 use crate::quorum::peers::hello::{RESPONSE_TIMEOUT, identify_peer};
 use crate::quorum::peers::peer_connection::PeerConnection;
-use crate::quorum::peers::peer_identities::PeerIdentities;
+use crate::quorum::peers::quorum_context::QuorumContext;
 use yakt_core::base::ids::Endpoint;
 use yakt_core::observations::quorum_observation::PeerContact;
 use yakt_core::settings::Settings;
@@ -36,16 +36,16 @@ pub(super) struct KnownServer {
 }
 
 impl KnownServer {
-    /// Compares the logs, and returns what the server says of its quorum. Release 0.4.0 says nothing.
+    /// Compares the logs, and returns what the server says of its quorum. `None`: it has closed the connection.
     pub(super) async fn exchange_status(
         &mut self,
-        identities: &PeerIdentities,
+        context: &QuorumContext,
         log: &RaftLog,
     ) -> Result<Option<QuorumStanding>> {
         let member = Member { directory_id: self.key.directory_id, ..Member::default() };
         let (connection, id) = (&mut self.connection, self.key.node_id);
-        request_formats(identities, log, connection, id, &member).await?;
-        Ok(identities.divergence().standing_of(self.key))
+        request_formats(context, log, connection, id, &member).await?;
+        Ok(context.divergence().standing_of(self.key))
     }
 }
 
@@ -69,15 +69,15 @@ pub(super) fn configured_servers(settings: &Settings) -> Vec<Member> {
 
 /// Connects to all addresses of these servers at once, except to those of `skipped` and to former ones. Each result comes with the server's name.
 pub(super) fn connect_to_servers(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     mut servers: Vec<Member>,
     skipped: &[Member],
 ) -> BoxStream<'static, (String, Result<KnownServer>)> {
-    let security = identities.connection_security();
+    let security = context.connection_security();
     let name_of = |it: &Member| security.endpoint(&it.endpoints).map(|it| join(&it.host, it.port));
     let skipped = || skipped.iter().flat_map(|member| &member.endpoints);
     let mut names: BTreeSet<_> = skipped().map(|it| join(&it.host, it.port)).collect();
-    servers.retain(|server| !identities.addresses().former.contains(server));
+    servers.retain(|server| !context.addresses().former.contains(server));
     servers.retain(|server| name_of(server).is_ok_and(|name| names.insert(name)));
     let addresses_of = |it: &Endpoint| match it.host.parse() {
         Ok(address) => vec![SocketAddr::new(address, it.port)],
@@ -87,46 +87,46 @@ pub(super) fn connect_to_servers(
         skipped().filter(|_| !servers.is_empty()).flat_map(addresses_of).collect();
     let attempts = servers.into_iter().map(|server| {
         let name = name_of(&server).unwrap_or_default();
-        let attempts = connect_to_name(identities.clone(), server, Arc::clone(&skipped));
+        let attempts = connect_to_name(context.clone(), server, Arc::clone(&skipped));
         stream::once(attempts).flatten().map(move |result| (name.clone(), result)).boxed()
     });
     stream::select_all(attempts).boxed()
 }
 
 async fn connect_to_name(
-    identities: PeerIdentities,
+    context: QuorumContext,
     server: Member,
     skipped: Arc<[SocketAddr]>,
 ) -> BoxStream<'static, Result<KnownServer>> {
-    let security = identities.connection_security();
+    let security = context.connection_security();
     match PeerConnection::resolve_addresses(security, &server, RESPONSE_TIMEOUT).await {
         Err(error) => stream::iter([Err(error)]).boxed(),
         Ok(addresses) => (addresses.into_iter().filter(|address| !skipped.contains(address)))
-            .map(|address| connect_at(identities.clone(), server.clone(), address))
+            .map(|address| connect_at(context.clone(), server.clone(), address))
             .collect::<FuturesUnordered<_>>()
             .boxed(),
     }
 }
 
 async fn connect_at(
-    identities: PeerIdentities,
+    context: QuorumContext,
     server: Member,
     address: SocketAddr,
 ) -> Result<KnownServer> {
-    let security = identities.connection_security();
+    let security = context.connection_security();
     let mut connection =
         PeerConnection::open_at_address(security, &server, address, RESPONSE_TIMEOUT).await?;
     let usual_limit = std::mem::replace(&mut connection.time_limit, 2 * RESPONSE_TIMEOUT);
-    let (reply, hello) = identify_peer(&identities, &mut connection, &server).await?;
+    let (reply, hello) = identify_peer(&context, &mut connection, &server).await?;
     let hello = hello.with_context(|| reply.error_reason(reply.identity.node_id))?;
-    ensure!(reply.identity != identities.local_key(), OwnAddress(address));
+    ensure!(reply.identity != context.local_key(), OwnAddress(address));
     // While the quorum works, a node that only has a member's id must not get that member's requests.
-    let membership = identities.membership();
+    let membership = context.membership();
     let may_be_member =
-        membership.accepts_directory(reply.identity) || identities.signs().leader.is_none();
+        membership.accepts_directory(reply.identity) || context.signs().leader.is_none();
     // Only the addresses of members are stored, which limits their number.
     if may_be_member && membership.member(reply.identity.node_id).is_some() {
-        identities.addresses().add(reply.identity.node_id, server);
+        context.addresses().add(reply.identity.node_id, server);
     }
     connection.time_limit = usual_limit;
     Ok(KnownServer { connection, key: reply.identity, has_log: !hello.is_empty })
@@ -134,7 +134,7 @@ async fn connect_at(
 
 /// Compares this node's log with those of all known servers but `skipped`. A server that does not answer is not a problem.
 pub(super) fn compare_logs(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     log: &RaftLog,
     settings: &Settings,
     skipped: &[Member],
@@ -142,17 +142,17 @@ pub(super) fn compare_logs(
     let mut servers = configured_servers(settings);
     // Only a recovery excludes directories. After a migration, the earlier controllers are Apache's.
     if !settings.identity.left_behind.is_empty() {
-        let addresses = addresses_before_recovery(settings, identities.connection_security());
+        let addresses = addresses_before_recovery(settings, context.connection_security());
         servers.extend(addresses.iter().map(|(host, port)| Member::from_address(host, *port)));
     }
-    let (identities, log) = (identities.clone(), log.clone());
-    let answers = connect_to_servers(&identities, servers, skipped).map(move |(_, server)| {
-        let (identities, log) = (identities.clone(), log.clone());
+    let (context, log) = (context.clone(), log.clone());
+    let answers = connect_to_servers(&context, servers, skipped).map(move |(_, server)| {
+        let (context, log) = (context.clone(), log.clone());
         async move {
             let mut server = server?;
-            let standing = server.exchange_status(&identities, &log).await?;
+            let standing = server.exchange_status(&context, &log).await?;
             let is_lone_voter = standing.is_some_and(|it| it.is_lone_voter);
-            let is_diverged = identities.divergence().has_diverged(server.key);
+            let is_diverged = context.divergence().has_diverged(server.key);
             anyhow::Ok((
                 is_lone_voter.then_some(server.key.node_id),
                 server.has_log.then_some(is_diverged),

@@ -67,7 +67,7 @@ impl MembershipChanges {
         latencies: Latencies,
         time_limit: Duration,
     ) -> Self {
-        let local_id = latencies.identities.local_key().node_id;
+        let local_id = latencies.context.local_key().node_id;
         let (change_lock, requested_removal) = Default::default();
         Self { raft, links, local_id, latencies, time_limit, change_lock, requested_removal }
     }

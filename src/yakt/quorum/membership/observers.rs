@@ -26,7 +26,7 @@ use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages::{self, PeerStatus, ReplicaKey};
 use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::{TypeConfig, Vote, kafka_node_id, log_id};
-use crate::quorum::peers::peer_identities::PeerIdentities;
+use crate::quorum::peers::quorum_context::QuorumContext;
 use crate::quorum::publisher::Publisher;
 use yakt_core::base::ids::{Millis, Offset, ReplicaState};
 use yakt_core::base::locks::lock;
@@ -46,7 +46,7 @@ pub(crate) trait FetchedDataSink: Send + Sync {
 #[derive(Clone)]
 pub(crate) struct ObserverFeed {
     pub(crate) raft: Raft<TypeConfig, StateMachine>,
-    pub(crate) identities: PeerIdentities,
+    pub(crate) context: QuorumContext,
     pub(crate) log: RaftLog,
     pub(crate) publisher: Publisher,
     pub(crate) sessions: Arc<Mutex<ObserverSessions>>,
@@ -61,7 +61,7 @@ impl ObserverFeed {
             observer_id: id,
             is_active_leader: state.quorum.active,
             vote,
-            is_id_of_member: self.identities.membership().member(id).is_some(),
+            is_id_of_member: self.context.membership().member(id).is_some(),
             is_id_of_broker: state.image.broker(kafka_node_id(id)).is_some(),
         };
         admission.decide()
@@ -142,26 +142,26 @@ fn committed_count(raft: &Raft<TypeConfig, StateMachine>) -> u64 {
 /// Finds the leader, and copies its log until a request fails.
 pub(super) async fn observe(
     raft: &Raft<TypeConfig, StateMachine>,
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     log: &RaftLog,
     settings: &Settings,
     sink: &dyn FetchedDataSink,
 ) -> TaskOutcome {
-    let known_servers = [identities.membership().members(), configured_servers(settings)].concat();
-    let mut servers = connect_to_servers(identities, known_servers, &[]);
+    let known_servers = [context.membership().members(), configured_servers(settings)].concat();
+    let mut servers = connect_to_servers(context, known_servers, &[]);
     let mut failures = BTreeMap::new();
     while let Some((name, server)) = servers.next().await {
-        match connect_to_leader(identities, log, server).await {
+        match connect_to_leader(context, log, server).await {
             Ok(leader) => {
                 drop(servers);
-                let result = fetch_log(raft, identities, leader, sink).await;
+                let result = fetch_log(raft, context, leader, sink).await;
                 return result.unwrap_or_else(|it| TaskOutcome::Failed(format!("{it:#}").into()));
             }
             Err(error) => drop(failures.insert(name, error)),
         }
     }
     let mut reason = WaitMessage::of_failures(&failures, |_| 0);
-    if identities.signs().log_holder.is_none() {
+    if context.signs().log_holder.is_none() {
         reason.text += ". For a new quorum, format one controller with --standalone";
     }
     TaskOutcome::Failed(reason)
@@ -169,22 +169,22 @@ pub(super) async fn observe(
 
 /// Connects to the leader that this server names.
 async fn connect_to_leader(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     log: &RaftLog,
     server: Result<KnownServer>,
 ) -> Result<KnownServer> {
     let mut server = server?;
     for is_referred in [false, true] {
-        let (standing, id) = (server.exchange_status(identities, log).await?, server.key.node_id);
-        let standing = standing.with_context(|| format!("node {id} runs an older release"))?;
-        ensure!(!identities.divergence().has_diverged(server.key), "node {id} has another log");
+        let (standing, id) = (server.exchange_status(context, log).await?, server.key.node_id);
+        let standing = standing.with_context(|| format!("node {id} closed the connection"))?;
+        ensure!(!context.divergence().has_diverged(server.key), "node {id} has another log");
         let leader = standing.leader.with_context(|| format!("node {id} knows no leader"))?;
         // Initial voters may have the same directory id. Then only the address tells which of them leads.
         let owner_count = standing.voters.iter().filter(|it| **it == leader.directory_id).count();
         if leader.directory_id == server.key.directory_id && (is_referred || owner_count <= 1) {
             return Ok(server);
         }
-        let mut attempts = connect_to_servers(identities, vec![leader], &[]);
+        let mut attempts = connect_to_servers(context, vec![leader], &[]);
         let mut result = Err(anyhow::anyhow!("the leader has no address"));
         while result.is_err()
             && let Some((_, attempt)) = attempts.next().await
@@ -198,11 +198,11 @@ async fn connect_to_leader(
 
 async fn fetch_log(
     raft: &Raft<TypeConfig, StateMachine>,
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     KnownServer { mut connection, key: leader, .. }: KnownServer,
     sink: &dyn FetchedDataSink,
 ) -> Result<TaskOutcome> {
-    let header = identities.request_header(leader.node_id, leader.directory_id);
+    let header = context.request_header(leader.node_id, leader.directory_id);
     let mut continues_snapshot = false;
     loop {
         let response = connection.exchange_request(peer_messages::OBSERVE, |out| {

@@ -12,7 +12,7 @@ use crate::quorum::apply::state_machine::StateMachine;
 use crate::quorum::comparison::comparison_report::{ComparisonReport, HashRequest, StateHash};
 use crate::quorum::comparison::state_hashes::StateAgreement;
 use crate::quorum::openraft_types::TypeConfig;
-use crate::quorum::peers::peer_identities::PeerIdentities;
+use crate::quorum::peers::quorum_context::QuorumContext;
 use crate::quorum::publisher::Publisher;
 use crate::system::environment::spawn_blocking;
 use yakt_core::base::time_and_random::Clock;
@@ -25,36 +25,36 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const REQUEST_LEAD_INTERVALS: usize = 4;
 
 /// What this node tells the others now.
-pub(crate) fn own_report(identities: &PeerIdentities) -> ComparisonReport {
+pub(crate) fn own_report(context: &QuorumContext) -> ComparisonReport {
     ComparisonReport {
-        system_time: identities.clock().system_time(),
-        state: identities.state_hashes().report(),
+        system_time: context.clock().system_time(),
+        state: context.state_hashes().report(),
     }
 }
 
 /// Handles the report of a node; `None` if its release sends none. `round_trip` is known if it is a response.
 pub(crate) fn on_peer_report(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     node: u64,
     report: ComparisonReport,
     round_trip: Option<Duration>,
 ) {
-    identities.clock().on_peer_time(node, report.system_time, round_trip);
+    context.clock().on_peer_time(node, report.system_time, round_trip);
     // At once, because a node that has just started may be elected next.
-    identities.update_clock();
-    let directory = identities.membership().member_directory(node).unwrap_or_default();
-    let has_same_log = !identities.divergence().is_node_diverged(node, directory);
+    context.update_clock();
+    let directory = context.membership().member_directory(node).unwrap_or_default();
+    let has_same_log = !context.divergence().is_node_diverged(node, directory);
     let state = has_same_log.then_some(report.state);
-    identities.state_hashes().on_report(node, state, Instant::now());
+    context.state_hashes().on_report(node, state, Instant::now());
 }
 
 /// Checks the clock until the node stops.
-pub(crate) async fn compare_clocks(identities: PeerIdentities, publisher: Publisher) {
-    let findings = identities.connection_security().findings();
+pub(crate) async fn compare_clocks(context: QuorumContext, publisher: Publisher) {
+    let findings = context.connection_security().findings();
     loop {
-        identities.clock().set_log_time(publisher.current_state().image.last_time());
-        identities.update_clock();
-        if let Some(problem) = identities.clock().problem() {
+        context.clock().set_log_time(publisher.current_state().image.last_time());
+        context.update_clock();
+        if let Some(problem) = context.clock().problem() {
             if findings.set(FindingKind::WrongClock, "", problem.clone()) {
                 tracing::warn!(
                     "a system clock is wrong: {problem}. This node follows a new time only after a majority of the voters \
@@ -71,11 +71,11 @@ pub(crate) async fn compare_clocks(identities: PeerIdentities, publisher: Publis
 /// Checks the state until the node stops. `resign` asks this leader to resign.
 pub(crate) async fn compare_states(
     raft: Raft<TypeConfig, StateMachine>,
-    identities: PeerIdentities,
+    context: QuorumContext,
     publisher: Publisher,
     resign: impl Fn(),
 ) {
-    let hashes = identities.state_hashes();
+    let hashes = context.state_hashes();
     let mut recent_offsets = VecDeque::new();
     let mut last_agreement = StateAgreement::NoDifference;
     loop {
@@ -84,11 +84,11 @@ pub(crate) async fn compare_states(
         recent_offsets.push_front(end_offset);
         recent_offsets.truncate(1 + REQUEST_LEAD_INTERVALS);
         let growth = end_offset - recent_offsets.back().unwrap_or(&end_offset);
-        let request = HashRequest { id: identities.clock().ticks().0, offset: end_offset + growth };
+        let request = HashRequest { id: context.clock().ticks().0, offset: end_offset + growth };
         if !raft.is_leader() {
             hashes.withdraw_request();
         } else if hashes.request_if_due(request, Instant::now()) {
-            identities.exchange_signal().notify_one();
+            context.exchange_signal().notify_one();
         }
         // The state machine offers nothing while the log stands still.
         hashes.image_capture.offer(&publisher.committed_image());
@@ -96,18 +96,18 @@ pub(crate) async fn compare_states(
             && let Some(state_hash) = hash_image(image).await
         {
             hashes.add_own_hash(state_hash, Instant::now());
-            identities.exchange_signal().notify_one();
+            context.exchange_signal().notify_one();
         }
-        let local_id = identities.local_key().node_id;
-        let agreement = hashes.compare(local_id, &identities.membership().voters(), Instant::now());
+        let local_id = context.local_key().node_id;
+        let agreement = hashes.compare(local_id, &context.membership().voters(), Instant::now());
         let leader = publisher.current_state().quorum.leader.map(|id| id.0 as u64);
         let has_wrong_image = agreement.forbids_reads(leader);
         if has_wrong_image != publisher.current_state().has_wrong_image {
             publisher.edit_state(|state| state.has_wrong_image = has_wrong_image);
         }
         if agreement != last_agreement {
-            report_agreement(&identities, &last_agreement, &agreement);
-            identities.exchange_signal().notify_one();
+            report_agreement(&context, &last_agreement, &agreement);
+            context.exchange_signal().notify_one();
             last_agreement = agreement;
         }
         if hashes.is_outvoted() && raft.is_leader() {
@@ -126,12 +126,8 @@ async fn hash_image(image: Image) -> Option<StateHash> {
 }
 
 /// Sets or clears the finding, and logs each new kind of result once.
-fn report_agreement(
-    identities: &PeerIdentities,
-    previous: &StateAgreement,
-    current: &StateAgreement,
-) {
-    let findings = identities.connection_security().findings();
+fn report_agreement(context: &QuorumContext, previous: &StateAgreement, current: &StateAgreement) {
+    let findings = context.connection_security().findings();
     let is_new = std::mem::discriminant(previous) != std::mem::discriminant(current);
     match current {
         StateAgreement::NoDifference => {

@@ -23,7 +23,7 @@ use crate::quorum::log::raft_log_storage::RaftLog;
 use crate::quorum::openraft_types::{TypeConfig, kafka_node_id};
 use crate::quorum::peers::connect;
 use crate::quorum::peers::peer_connection::PeerConnection;
-use crate::quorum::peers::peer_identities::PeerIdentities;
+use crate::quorum::peers::quorum_context::QuorumContext;
 use yakt_core::base::locks::lock;
 use yakt_core::observations::quorum_observation::PeerContact;
 
@@ -39,7 +39,7 @@ const FAILURES_BEFORE_REPORT: u32 = 3;
 
 /// The exchanges with the other members. Each takes its own time, so a silent member does not hold up the others.
 struct MemberExchanges<'a> {
-    identities: &'a PeerIdentities,
+    context: &'a QuorumContext,
     log: &'a RaftLog,
     in_flight: FuturesUnordered<BoxFuture<'a, (u64, QueryResult)>>,
     awaited_members: BTreeSet<u64>,
@@ -55,9 +55,9 @@ struct MemberExchanges<'a> {
 }
 
 impl<'a> MemberExchanges<'a> {
-    fn new(identities: &'a PeerIdentities, log: &'a RaftLog) -> Self {
+    fn new(context: &'a QuorumContext, log: &'a RaftLog) -> Self {
         Self {
-            identities,
+            context,
             log,
             in_flight: FuturesUnordered::new(),
             awaited_members: BTreeSet::new(),
@@ -73,7 +73,7 @@ impl<'a> MemberExchanges<'a> {
     /// The present members other than this node.
     fn update_members(&mut self) -> BTreeSet<u64> {
         let members: BTreeSet<u64> =
-            self.identities.membership().other_members().into_iter().collect();
+            self.context.membership().other_members().into_iter().collect();
         if !self.members.is_subset(&members) {
             self.last_removal_at = Some(Instant::now());
         }
@@ -83,16 +83,16 @@ impl<'a> MemberExchanges<'a> {
 
     /// Sends the request to all members that have answered the previous one.
     fn begin_round(&mut self, leader: Option<u64>) {
-        let (identities, log, members) = (self.identities, self.log, self.update_members());
+        let (context, log, members) = (self.context, self.log, self.update_members());
         if std::mem::replace(&mut self.leader, leader) != leader {
-            self.failures = count_failed_connections(identities, self.failures, None);
+            self.failures = count_failed_connections(context, self.failures, None);
         }
         self.idle_connections.retain(|id, _| members.contains(id));
         self.peer_formats.retain(|id, _| members.contains(id));
-        lock(identities.observation()).contacts.retain(|id, _| members.contains(&(id.0 as u64)));
+        lock(context.observation()).contacts.retain(|id, _| members.contains(&(id.0 as u64)));
         for id in members {
             if self.awaited_members.insert(id) {
-                let query = query_member(identities, log, id, self.idle_connections.remove(&id));
+                let query = query_member(context, log, id, self.idle_connections.remove(&id));
                 self.in_flight.push(Box::pin(async move { (id, query.await) }));
             }
         }
@@ -104,11 +104,11 @@ impl<'a> MemberExchanges<'a> {
             self.awaited_members.remove(&id);
             if self.leader == Some(id) {
                 let attempt = Some((id, result.as_ref().err()));
-                self.failures = count_failed_connections(self.identities, self.failures, attempt);
+                self.failures = count_failed_connections(self.context, self.failures, attempt);
             }
             let contact =
                 result.as_ref().err().map_or(PeerContact::Answers, connect::contact_after);
-            lock(self.identities.observation()).contacts.insert(kafka_node_id(id), contact);
+            lock(self.context.observation()).contacts.insert(kafka_node_id(id), contact);
             self.peer_formats.remove(&id);
             if let Ok((connection, peer_formats)) = result {
                 self.peer_formats.insert(id, peer_formats);
@@ -121,12 +121,12 @@ impl<'a> MemberExchanges<'a> {
 /// Exchanges formats with the others until the node stops. `resign` asks this leader to resign.
 pub(crate) async fn negotiate_formats(
     raft: Raft<TypeConfig, StateMachine>,
-    identities: PeerIdentities,
+    context: QuorumContext,
     log: RaftLog,
     resign: impl Fn(),
 ) {
-    let (identities, log, log_format) = (&identities, &log, log.log_format());
-    let mut exchanges = MemberExchanges::new(identities, log);
+    let (context, log, log_format) = (&context, &log, log.log_format());
+    let mut exchanges = MemberExchanges::new(context, log);
     let mut role = raft.server_metrics();
     let mut is_leader = false;
     loop {
@@ -145,10 +145,10 @@ pub(crate) async fn negotiate_formats(
         tokio::select! {
             () = election => {}
             () = late_responses => {}
-            () = identities.exchange_signal().notified() => {}
+            () = context.exchange_signal().notified() => {}
             () = time::sleep(EXCHANGE_INTERVAL) => {}
         }
-        identities.divergence().remove_stopped_peers();
+        context.divergence().remove_stopped_peers();
         is_leader = role.borrow_watched().state.is_leader();
         exchanges.begin_round(raft.current_leader().await.filter(|_| !is_leader));
         if !is_leader {
@@ -166,18 +166,18 @@ pub(crate) async fn negotiate_formats(
             let Some(peer_formats) = peer_formats else { continue };
             responders.push(id);
             let problem = describe_incompatibility(
-                (identities.local_key().node_id, log_format.supported_formats()),
+                (context.local_key().node_id, log_format.supported_formats()),
                 (id, peer_formats),
             );
             log_format.log_incompatibility(id, problem.as_deref());
         }
         let may_rejoin = exchanges.last_removal_at.is_some_and(|it| it.elapsed() < REJOIN_TIME_MAX);
         log_format.set_common_format(if may_rejoin { OLDEST } else { common_format });
-        let voters = identities.membership().other_voters();
+        let voters = context.membership().other_voters();
         responders.retain(|id| voters.contains(id));
         let can_elect_a_successor = responders.len() > voters.len().div_ceil(2);
         if can_elect_a_successor
-            && responders.iter().all(|id| identities.divergence().cannot_reach_leader(*id))
+            && responders.iter().all(|id| context.divergence().cannot_reach_leader(*id))
         {
             tracing::error!(
                 "no other controller can connect to this one, which can connect to them, so it \
@@ -191,14 +191,14 @@ pub(crate) async fn negotiate_formats(
 
 /// Counts how often in a row this node failed to connect to its leader, and reports it. Returns the count.
 fn count_failed_connections(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     failures: u32,
     attempt: Option<(u64, Option<&anyhow::Error>)>,
 ) -> u32 {
     let failure = attempt.and_then(|(leader, error)| Some((leader, error?)));
     let failure = failure.filter(|(_, error)| error.is::<NoConnection>());
     let Some((leader, error)) = failure else {
-        identities.divergence().set_unreachable_leader(None);
+        context.divergence().set_unreachable_leader(None);
         return 0;
     };
     if failures + 1 == FAILURES_BEFORE_REPORT {
@@ -206,7 +206,7 @@ fn count_failed_connections(
             "cannot connect to the leader, controller {leader}: {error:#}. It resigns if no other \
              controller can either"
         );
-        identities.divergence().set_unreachable_leader(Some(leader));
+        context.divergence().set_unreachable_leader(Some(leader));
     }
     failures.saturating_add(1)
 }

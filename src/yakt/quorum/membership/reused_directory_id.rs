@@ -14,7 +14,7 @@ use crate::format::lost_log_recovery::renew_directory_id;
 use crate::quorum::divergence::QuorumStanding;
 use crate::quorum::log::quorum_state::HardState;
 use crate::quorum::member_signs::MemberEvent;
-use crate::quorum::peers::peer_identities::PeerIdentities;
+use crate::quorum::peers::quorum_context::QuorumContext;
 use crate::system::entropy::random_source;
 use crate::system::environment::spawn_blocking;
 use yakt_core::base::ids::Uuid;
@@ -26,33 +26,28 @@ const TOO_FEW_VOTERS: usize = 2;
 
 /// Handles what a peer remembers of this node, while this node has neither a vote nor an entry.
 pub(super) fn on_remembered_state(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     peer_id: u64,
     remembered_state: &HardState,
-    peer_quorum: Option<&QuorumStanding>,
+    peer_quorum: &QuorumStanding,
 ) {
     if *remembered_state == HardState::default() {
         return;
     }
-    identities.note(MemberEvent::LogSeenAt(peer_id));
-    let (directory_id, initial_voter_count) =
-        (identities.local_key().directory_id, identities.signs().initial_voter_count);
-    if needs_new_id(directory_id, peer_quorum.map(|it| &it.voters[..]), initial_voter_count) {
-        identities.note(MemberEvent::DirectoryIdReused);
+    context.note(MemberEvent::LogSeenAt(peer_id));
+    if needs_new_id(context.local_key().directory_id, &peer_quorum.voters) {
+        context.note(MemberEvent::DirectoryIdReused);
     }
 }
 
-/// `voters` are the directories of the peer's voters, which releases up to 055ce0a7 do not report.
-fn needs_new_id(directory_id: Uuid, voters: Option<&[Uuid]>, initial_voter_count: usize) -> bool {
-    match voters {
-        Some(voters) => voters.len() > TOO_FEW_VOTERS || !voters.contains(&directory_id),
-        None => initial_voter_count > TOO_FEW_VOTERS,
-    }
+/// `voters` are the directories of the peer's voters.
+fn needs_new_id(directory_id: Uuid, voters: &[Uuid]) -> bool {
+    voters.len() > TOO_FEW_VOTERS || !voters.contains(&directory_id)
 }
 
 /// Gives the directory a new id: first on the disk, and then in this process.
-pub(super) async fn renew(identities: &PeerIdentities, settings: &Settings) -> Result<()> {
-    let (directory, now) = (settings.metadata_log_dir.clone(), identities.clock().now());
+pub(super) async fn renew(context: &QuorumContext, settings: &Settings) -> Result<()> {
+    let (directory, now) = (settings.metadata_log_dir.clone(), context.clock().now());
     let new_id = random_source().uuid();
     let write = move || renew_directory_id(&directory, new_id, now);
     spawn_blocking(write).await.context("the node is stopping")??;
@@ -61,7 +56,7 @@ pub(super) async fn renew(identities: &PeerIdentities, settings: &Settings) -> R
          a new directory id now, and waits for the leader to re-add it",
         settings.metadata_log_dir.display()
     );
-    identities.set_directory_id(new_id);
+    context.set_directory_id(new_id);
     Ok(())
 }
 
@@ -72,10 +67,8 @@ mod tests {
     #[test]
     fn only_one_of_two_voters_keeps_a_reused_id() {
         let [own, second, third] = [1, 2, 3].map(Uuid::from_u128);
-        assert!(needs_new_id(own, Some(&[own, second, third]), 1), "the quorum has grown");
-        assert!(needs_new_id(own, Some(&[second, third]), 3), "this voter was removed");
-        assert!(!needs_new_id(own, Some(&[own, second]), 3), "the quorum has shrunk");
-        assert!(needs_new_id(own, None, 3));
-        assert!(!needs_new_id(own, None, 2));
+        assert!(needs_new_id(own, &[own, second, third]), "the quorum has grown");
+        assert!(needs_new_id(own, &[second, third]), "this voter was removed");
+        assert!(!needs_new_id(own, &[own, second]), "the quorum has shrunk");
     }
 }

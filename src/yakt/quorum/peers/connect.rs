@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::hello;
 use super::peer_connection::PeerConnection;
-use super::peer_identities::PeerIdentities;
+use super::quorum_context::QuorumContext;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::PeerStatus;
@@ -44,31 +44,31 @@ pub(crate) fn contact_after(error: &anyhow::Error) -> PeerContact {
 
 /// Connects to a node at its address in the membership, or else at its configured address.
 pub(crate) async fn connect_to_member(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     id: u64,
     member: Member,
     time_limit: Duration,
 ) -> Result<PeerConnection> {
-    let addresses = identities.addresses().candidates(id, &member);
+    let addresses = context.addresses().candidates(id, &member);
     let limit = time_limit.max(CONNECT_TIMEOUT);
     let member = &member;
     let has_one_address = addresses.len() == 1;
     let attempts = addresses.into_iter().map(|candidate| async move {
         if has_one_address {
-            return PeerConnection::open(identities.connection_security(), &candidate, limit).await;
+            return PeerConnection::open(context.connection_security(), &candidate, limit).await;
         }
         let mut last_error = anyhow!("the peer has no address");
         for address in
-            PeerConnection::resolve_addresses(identities.connection_security(), &candidate, limit)
+            PeerConnection::resolve_addresses(context.connection_security(), &candidate, limit)
                 .await?
         {
             let attempt = PeerConnection::open_at_address(
-                identities.connection_security(),
+                context.connection_security(),
                 &candidate,
                 address,
                 limit,
             );
-            match connect_and_check_id(identities, attempt, limit, id, member).await {
+            match connect_and_check_id(context, attempt, limit, id, member).await {
                 Ok(connection) => return Ok(connection),
                 Err(error) => last_error = error,
             }
@@ -80,15 +80,15 @@ pub(crate) async fn connect_to_member(
 
 /// Sends one request to a member, wherever it is. Returns its status and the rest of the response.
 pub(crate) async fn exchange_request(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     id: u64,
     time_limit: Duration,
     key: i16,
     write_body: impl FnOnce(&mut Vec<u8>),
 ) -> Result<(PeerStatus, ByteReader)> {
-    let member = identities.membership().member(id).context("it is no longer a member")?;
-    let header = identities.request_header(id, member.directory_id);
-    let mut connection = connect_to_member(identities, id, member, time_limit).await?;
+    let member = context.membership().member(id).context("it is no longer a member")?;
+    let header = context.request_header(id, member.directory_id);
+    let mut connection = connect_to_member(context, id, member, time_limit).await?;
     connection.time_limit = time_limit;
     let response = connection.exchange_request(key, |out| {
         peer_messages::write_request_header(out, &header);
@@ -99,17 +99,17 @@ pub(crate) async fn exchange_request(
 }
 
 /// Succeeds if this member answers at its address in the membership.
-pub(crate) async fn check_address(identities: &PeerIdentities, id: u64) -> Result<()> {
-    let member = identities.membership().member(id).context("it is no longer a member")?;
-    let member = identities.addresses().former.permitted_address(id, &member)?;
-    let attempt = PeerConnection::open(identities.connection_security(), &member, CONNECT_TIMEOUT);
-    connect_and_check_id(identities, attempt, CONNECT_TIMEOUT, id, &member).await.map(drop)
+pub(crate) async fn check_address(context: &QuorumContext, id: u64) -> Result<()> {
+    let member = context.membership().member(id).context("it is no longer a member")?;
+    let member = context.addresses().former.permitted_address(id, &member)?;
+    let attempt = PeerConnection::open(context.connection_security(), &member, CONNECT_TIMEOUT);
+    connect_and_check_id(context, attempt, CONNECT_TIMEOUT, id, &member).await.map(drop)
 }
 
 /// Connects, and checks the node id of the node that answers. A node that lost its directory still counts as
 /// the same node.
 async fn connect_and_check_id(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     attempt: impl Future<Output = Result<PeerConnection>>,
     time_limit: Duration,
     id: u64,
@@ -117,7 +117,7 @@ async fn connect_and_check_id(
 ) -> Result<PeerConnection> {
     let mut connection = attempt.await?;
     let result =
-        timeout(time_limit, hello::send_hello(identities, &mut connection, id, member, "")).await;
+        timeout(time_limit, hello::send_hello(context, &mut connection, id, member, "")).await;
     let (peer_reply, _) = result.context("the peer does not identify itself")??;
     let responder_id = peer_reply.identity.node_id;
     ensure!(
@@ -198,7 +198,7 @@ mod tests {
     /// What a connection shows of node 2 if the membership has one address and the configuration another.
     async fn contact(member: &Member, configured_member: &Member) -> PeerContact {
         let configured_members = BTreeMap::from([(2, configured_member.clone())]);
-        let identities = PeerIdentities::new(
+        let context = QuorumContext::new(
             "c".to_owned(),
             LOCAL,
             ConnectionSecurity::none(),
@@ -206,11 +206,11 @@ mod tests {
         );
         // At the last contact another node answered at its address.
         let other_replica = ReplicaKey { node_id: 3, directory_id: Uuid::from_u128(3) };
-        identities.set_last_reply(
+        context.set_last_reply(
             2,
             PeerReply { identity: other_replica, status: PeerStatus::OtherIdentity },
         );
-        let result = connect_to_member(&identities, 2, member.clone(), WAIT_TIMEOUT).await;
+        let result = connect_to_member(&context, 2, member.clone(), WAIT_TIMEOUT).await;
         result.err().as_ref().map_or(PeerContact::Answers, contact_after)
     }
 

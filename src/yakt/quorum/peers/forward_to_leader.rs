@@ -14,7 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::peer_connection::PeerConnection;
-use super::peer_identities::PeerIdentities;
+use super::quorum_context::QuorumContext;
 use crate::quorum::encoding::peer_messages::request_version;
 use crate::quorum::fault_handler::FaultHandler;
 use crate::quorum::openraft_types::{Member, raft_node_id};
@@ -54,30 +54,30 @@ struct Request {
 pub(crate) struct Forwarder {
     queue: mpsc::Sender<Request>,
     publisher: Publisher,
-    identities: PeerIdentities,
+    context: QuorumContext,
     dedicated_permits: Arc<Semaphore>,
 }
 
 impl Forwarder {
-    fn new(queue: mpsc::Sender<Request>, publisher: Publisher, identities: PeerIdentities) -> Self {
+    fn new(queue: mpsc::Sender<Request>, publisher: Publisher, context: QuorumContext) -> Self {
         Self {
             queue,
             publisher,
-            identities,
+            context,
             dedicated_permits: Arc::new(Semaphore::new(DEDICATED_MAX)),
         }
     }
 
     pub(crate) fn start(
         publisher: Publisher,
-        identities: PeerIdentities,
+        context: QuorumContext,
         time_limit: TimeLimit,
         fault: &FaultHandler,
     ) -> (Self, JoinHandle<()>) {
         let (queue, requests) = mpsc::channel(QUEUE_MAX);
-        let forwarder = Self::new(queue, publisher.clone(), identities.clone());
+        let forwarder = Self::new(queue, publisher.clone(), context.clone());
         let task =
-            ForwarderTask { publisher, identities, time_limit, requests, leader_connection: None };
+            ForwarderTask { publisher, context, time_limit, requests, leader_connection: None };
         (forwarder, fault.spawn_vital("the forwarder", task.run()))
     }
 
@@ -106,11 +106,11 @@ impl Forwarder {
     ) -> impl Future<Output = Result<Bytes>> + Send + use<> {
         let permit = Arc::clone(&self.dedicated_permits).try_acquire_owned();
         let publisher = self.publisher.clone();
-        let identities = self.identities.clone();
+        let context = self.context.clone();
         async move {
             let _permit = permit.map_err(|_| refusal::overloaded())?;
             let connection_attempt = async {
-                connect_to_leader(&identities, &current_leader(&publisher)?, time_limit).await
+                connect_to_leader(&context, &current_leader(&publisher)?, time_limit).await
             };
             let mut connection =
                 connection_attempt.await.map_err(|error| not_sent_refusal(&error))?;
@@ -126,16 +126,16 @@ fn not_sent_refusal(error: &anyhow::Error) -> Refusal {
 }
 
 async fn connect_to_leader(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     leader: &Voter,
     time_limit: Duration,
 ) -> Result<PeerConnection> {
     // While this node catches up, the applied voters can have addresses that the newest membership has replaced.
     let id = raft_node_id(leader.id);
-    let entry = identities.membership().member(id).unwrap_or_else(|| Member::from(leader));
-    let address = identities.addresses().former.permitted_address(id, &entry)?;
+    let entry = context.membership().member(id).unwrap_or_else(|| Member::from(leader));
+    let address = context.addresses().former.permitted_address(id, &entry)?;
     let mut connection =
-        PeerConnection::open(identities.connection_security(), &address, CONNECT_TIMEOUT).await?;
+        PeerConnection::open(context.connection_security(), &address, CONNECT_TIMEOUT).await?;
     connection.time_limit = time_limit;
     Ok(connection)
 }
@@ -154,7 +154,7 @@ fn current_leader(publisher: &Publisher) -> Result<Voter> {
 
 struct ForwarderTask {
     publisher: Publisher,
-    identities: PeerIdentities,
+    context: QuorumContext,
     time_limit: TimeLimit,
     requests: mpsc::Receiver<Request>,
     leader_connection: Option<ForwardConnection>,
@@ -303,7 +303,7 @@ impl ForwarderTask {
             self.drop_connection(&anyhow!("the leader changed"));
         }
         while self.leader_connection.is_none() {
-            match connect_to_leader(&self.identities, &leader, BUSY_LEADER_WAIT_MAX).await {
+            match connect_to_leader(&self.context, &leader, BUSY_LEADER_WAIT_MAX).await {
                 Ok(connection) => {
                     let in_flight = VecDeque::new();
                     self.leader_connection = Some(ForwardConnection {
@@ -343,9 +343,9 @@ mod tests {
     use crate::security::ConnectionSecurity;
     use yakt_core::base::ids::{BrokerId, Endpoint, QuorumView, Uuid};
 
-    fn local_identities() -> PeerIdentities {
+    fn local_identities() -> QuorumContext {
         let key = ReplicaKey { node_id: 1, directory_id: Uuid::from_u128(1) };
-        PeerIdentities::new("c".to_owned(), key, ConnectionSecurity::none(), Default::default())
+        QuorumContext::new("c".to_owned(), key, ConnectionSecurity::none(), Default::default())
     }
 
     /// A publisher whose leader is at this port.
@@ -361,15 +361,15 @@ mod tests {
     fn unstarted_forwarder(publisher: Publisher) -> (Forwarder, ForwarderTask) {
         let (queue, requests) = mpsc::channel(2);
         let time_limit = Duration::from_secs(60);
-        let identities = local_identities();
+        let context = local_identities();
         let task = ForwarderTask {
             publisher: publisher.clone(),
-            identities: identities.clone(),
+            context: context.clone(),
             time_limit: Box::new(move || time_limit),
             requests,
             leader_connection: None,
         };
-        (Forwarder::new(queue, publisher, identities), task)
+        (Forwarder::new(queue, publisher, context), task)
     }
 
     /// A port without a listener.

@@ -16,7 +16,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::{BufMut, Bytes};
 use tokio::time::{Instant, sleep};
 
-use super::peer_identities::PeerIdentities;
+use super::quorum_context::QuorumContext;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages::ReplicaKey;
 use crate::quorum::log::quorum_state::HardState;
@@ -37,24 +37,24 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Clone)]
 pub(crate) struct PeerHardStatesFile {
     path: PathBuf,
-    identities: PeerIdentities,
+    context: QuorumContext,
     write_lock: Arc<Mutex<()>>,
 }
 
 impl PeerHardStatesFile {
     /// Loads the file in this directory.
-    pub(crate) fn load(directory: &Path, identities: PeerIdentities) -> Self {
+    pub(crate) fn load(directory: &Path, context: QuorumContext) -> Self {
         let path = directory.join(FILE);
         match read_small_file(&path).ok().map(|bytes| decode_hard_states(&bytes)) {
             None => {}
             Some(Ok(states)) => {
                 states.into_iter().for_each(|(replica, hard_state)| {
-                    identities.hard_states().record_hard_state(replica, hard_state)
+                    context.hard_states().record_hard_state(replica, hard_state)
                 });
             }
             Some(Err(error)) => tracing::warn!("ignored {}: {error:#}", path.display()),
         }
-        Self { path, identities, write_lock: Arc::default() }
+        Self { path, context, write_lock: Arc::default() }
     }
 
     /// Writes the file periodically until the node stops. The first vote of a member is written sooner, because it shows that
@@ -77,9 +77,9 @@ impl PeerHardStatesFile {
 
     /// Only members are saved, because deleted directories would accumulate.
     fn states_of_members(&self) -> Vec<(ReplicaKey, HardState)> {
-        let mut states = self.identities.hard_states().all_hard_states();
+        let mut states = self.context.hard_states().all_hard_states();
         states.retain(|(replica, _)| {
-            self.identities.membership().member_directory(replica.node_id)
+            self.context.membership().member_directory(replica.node_id)
                 == Some(replica.directory_id)
         });
         states

@@ -5,8 +5,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 
 use super::peer_connection::PeerConnection;
-use super::peer_identities::PeerIdentities;
 use super::peer_reply::PeerReply;
+use super::quorum_context::QuorumContext;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages;
 use crate::quorum::encoding::peer_messages::{HelloResponse, PeerStatus};
@@ -21,17 +21,14 @@ const UNKNOWN_NODE: u64 = u64::MAX;
 
 /// Sends Hello to one node.
 pub(crate) async fn send_hello(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     connection: &mut PeerConnection,
     id: u64,
     member: &Member,
     voters_text: &str,
 ) -> Result<(PeerReply, Option<HelloResponse>)> {
     let response = connection.exchange_request(peer_messages::HELLO, |out| {
-        peer_messages::write_request_header(
-            out,
-            &identities.request_header(id, member.directory_id),
-        );
+        peer_messages::write_request_header(out, &context.request_header(id, member.directory_id));
         raft_values::write_string(out, voters_text);
     });
     let mut input = ByteReader(response.await?);
@@ -39,8 +36,8 @@ pub(crate) async fn send_hello(
     let peer_reply = PeerReply { identity, status };
     // Hello gets this status only for an excluded directory.
     if status == PeerStatus::UnknownSender {
-        identities.note(MemberEvent::LogSeenAt(identity.node_id));
-        identities.note(MemberEvent::DirectoryExcluded);
+        context.note(MemberEvent::LogSeenAt(identity.node_id));
+        context.note(MemberEvent::DirectoryExcluded);
     }
     if status != PeerStatus::Accepted {
         return Ok((peer_reply, None));
@@ -51,18 +48,18 @@ pub(crate) async fn send_hello(
         identity.node_id
     );
     let hello = peer_messages::read_hello_response(&mut input)?;
-    if !hello.is_empty && identity != identities.local_key() {
-        identities.note(MemberEvent::LogSeenAt(id));
+    if !hello.is_empty && identity != context.local_key() {
+        context.note(MemberEvent::LogSeenAt(id));
     }
     Ok((peer_reply, Some(hello)))
 }
 
 /// Finds out which node is at the other end, and its response to Hello.
 pub(crate) async fn identify_peer(
-    identities: &PeerIdentities,
+    context: &QuorumContext,
     connection: &mut PeerConnection,
     server: &Member,
 ) -> Result<(PeerReply, Option<HelloResponse>)> {
-    let (peer_reply, _) = send_hello(identities, connection, UNKNOWN_NODE, server, "").await?;
-    send_hello(identities, connection, peer_reply.identity.node_id, server, "").await
+    let (peer_reply, _) = send_hello(context, connection, UNKNOWN_NODE, server, "").await?;
+    send_hello(context, connection, peer_reply.identity.node_id, server, "").await
 }

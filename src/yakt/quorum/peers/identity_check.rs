@@ -22,7 +22,7 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use super::peer_identities::PeerIdentities;
+use super::quorum_context::QuorumContext;
 use crate::quorum::encoding::peer_messages::{PeerRequestHeader, PeerStatus, ReplicaKey};
 use crate::quorum::member_signs::MemberEvent;
 use crate::quorum::openraft_types::{LogId, Vote};
@@ -40,7 +40,7 @@ const TERM_JUMP_MAX: u64 = 1_000_000;
 /// The rules, applied to what this node knows now.
 pub(crate) struct IdentityCheck<'a> {
     pub(super) cluster_id: &'a str,
-    pub(super) peers: &'a PeerIdentities,
+    pub(super) peers: &'a QuorumContext,
 }
 
 impl IdentityCheck<'_> {
@@ -157,8 +157,8 @@ mod tests {
         local_directory: Uuid,
         listed_directory: Uuid,
         peer_directory: Uuid,
-    ) -> PeerIdentities {
-        let identities = PeerIdentities::new(
+    ) -> QuorumContext {
+        let context = QuorumContext::new(
             "c".into(),
             ReplicaKey { node_id: 1, directory_id: local_directory },
             ConnectionSecurity::none(),
@@ -166,8 +166,8 @@ mod tests {
         );
         let member = |directory_id| Member { directory_id, endpoints: Vec::new() };
         let nodes = BTreeMap::from([(1, member(listed_directory)), (2, member(peer_directory))]);
-        identities.set_membership(&Membership::new(vec![BTreeSet::from([1, 2])], nodes).unwrap());
-        identities
+        context.set_membership(&Membership::new(vec![BTreeSet::from([1, 2])], nodes).unwrap());
+        context
     }
 
     fn header_from_node_2(directory_id: Uuid, to: Uuid) -> PeerRequestHeader {
@@ -180,32 +180,32 @@ mod tests {
 
     #[test]
     fn request_for_other_identity_is_rejected() {
-        let identities = node_1_identities(NEW, NEW, OLD);
+        let context = node_1_identities(NEW, NEW, OLD);
         assert_eq!(
-            identities.check().admit_request(&header_from_node_2(OLD, NEW)),
+            context.check().admit_request(&header_from_node_2(OLD, NEW)),
             PeerStatus::Accepted
         );
         assert_eq!(
-            identities.check().admit_request(&header_from_node_2(OLD, Uuid::nil())),
+            context.check().admit_request(&header_from_node_2(OLD, Uuid::nil())),
             PeerStatus::Accepted
         );
         assert_eq!(
-            identities.check().admit_request(&header_from_node_2(OLD, OLD)),
+            context.check().admit_request(&header_from_node_2(OLD, OLD)),
             PeerStatus::OtherIdentity
         );
         let mut foreign_header = header_from_node_2(OLD, NEW);
         foreign_header.to.node_id = 3;
-        assert_eq!(identities.check().admit_request(&foreign_header), PeerStatus::OtherIdentity);
+        assert_eq!(context.check().admit_request(&foreign_header), PeerStatus::OtherIdentity);
         foreign_header.cluster_id = "d".into();
-        assert_eq!(identities.check().admit_request(&foreign_header), PeerStatus::OtherCluster);
+        assert_eq!(context.check().admit_request(&foreign_header), PeerStatus::OtherCluster);
 
-        identities.excluded_directories().extend([(2, OLD)].into_iter());
+        context.excluded_directories().extend([(2, OLD)].into_iter());
         assert_eq!(
-            identities.check().admit_request(&header_from_node_2(OLD, NEW)),
+            context.check().admit_request(&header_from_node_2(OLD, NEW)),
             PeerStatus::UnknownSender
         );
         assert_eq!(
-            identities.check().admit_request(&header_from_node_2(NEW, NEW)),
+            context.check().admit_request(&header_from_node_2(NEW, NEW)),
             PeerStatus::Accepted
         );
     }
@@ -228,9 +228,9 @@ mod tests {
 
     #[test]
     fn unknown_candidate_needs_longer_log() {
-        let identities = node_1_identities(NEW, Uuid::nil(), OLD);
+        let context = node_1_identities(NEW, Uuid::nil(), OLD);
         let vote = |directory, candidate, local_index| {
-            identities.check().admit_vote(
+            context.check().admit_vote(
                 &header_from_node_2(directory, NEW),
                 Some(log_id(1, candidate)),
                 Some(log_id(1, local_index)),

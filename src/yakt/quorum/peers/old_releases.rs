@@ -1,9 +1,9 @@
 //! Refuses peers whose release is too old (`system/build_info.rs`): they get no vote and no entries,
 //! and send none.
 //!
-//! The exchange of the status shows the release. 0.1.0 closes the connection, and 0.2.0 sends only
-//! a part of the status. 0.3.0 and 0.4.0 send the same, so such a peer is asked for its health, and
-//! waits for the result.
+//! The exchange of the status shows the release. Releases before 0.5.0 close the connection, or send
+//! only a part of the status. From 0.9.0 on it ends with a mark. Those between send the same, so such
+//! a peer is asked for its health, and waits for the result.
 //!
 //! No node ends for this reason: the old one may be a single node that was started by mistake.
 
@@ -11,38 +11,35 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
-use bytes::Buf;
-use kafka_protocol::messages::DescribeQuorumResponse;
-use kafka_protocol::protocol::{Decodable, Encodable};
+use anyhow::{Result, bail};
 use tokio::time::Instant;
 
 use super::connect::PeerMismatch;
 use super::peer_connection::PeerConnection;
-use crate::controller::cluster_health_monitor::{
-    DESCRIBE_QUORUM_VERSION, HealthAnswer, health_question,
+use crate::controller::cluster_health_monitor::{decode_health, immediate_health_request};
+use crate::controller::forwarded_request_codec::{
+    CALL_KEY, decode_response_body, encode_kafka_request,
 };
 use crate::quorum::openraft_types::kafka_node_id;
 use crate::system::build_info::{self, TOO_OLD};
-use yakt_core::base::ids::ApiKey;
 use yakt_core::base::locks::lock;
 use yakt_core::observations::quorum_observation::PeerContact;
 
 /// Most nodes that are remembered. A quorum has far fewer.
 const NODES_MAX: usize = 1_000;
-/// After this time a peer that cannot be asked counts as 0.4.0, whose requests 0.3.0 shares. It may
-/// be a leader that this node does not know yet, or refuse the question for lack of an ACL.
+/// After this time a peer that cannot be asked counts as 0.7.0, whose requests 0.5.0 shares. It may
+/// be a leader that this node does not know yet, or take too long for its health.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum OldRelease {
-    /// It runs 0.3.0 or 0.4.0, as this node has known since that time.
+    /// It runs a release from 0.5.0 to 0.8.0, as this node has known since that time.
     Unchecked(Instant),
     Accepted,
     TooOld,
 }
 
-/// The peers whose last status had no standing, which releases after 0.4.0 send.
+/// The peers whose last status had no mark.
 #[derive(Debug, Default)]
 pub(crate) struct OldReleases(Mutex<BTreeMap<u64, OldRelease>>);
 
@@ -59,9 +56,9 @@ impl OldReleases {
     }
 
     /// Notes a complete status. Returns whether its sender has to be asked for its release now.
-    pub(crate) fn on_status(&self, node: u64, has_standing: bool) -> bool {
+    pub(crate) fn on_status(&self, node: u64, has_mark: bool) -> bool {
         let mut nodes = lock(&self.0);
-        if has_standing {
+        if has_mark {
             nodes.remove(&node);
             return false;
         }
@@ -80,34 +77,29 @@ impl OldReleases {
         PeerMismatch(PeerContact::Rejects, format!("it {TOO_OLD}")).into()
     }
 
-    /// Asks a peer without a standing for its release, until it has named one on this connection.
-    pub(crate) async fn ask(&self, connection: &mut PeerConnection, node: u64) -> Result<()> {
-        if connection.has_accepted_release {
+    /// Asks a peer for its release, unless that is settled. A refused one may have been upgraded since.
+    pub(crate) async fn ask(
+        &self,
+        connection: &mut PeerConnection,
+        node: u64,
+        cluster_id: &str,
+    ) -> Result<()> {
+        if self.check(node).is_ok() {
             return Ok(());
         }
-        // A follower passes the question to its leader, which may have no report of it yet.
-        let Some(release) = reported_release(connection, node).await? else { return Ok(()) };
+        // Every controller may forward a request, and the receiver answers that one itself.
+        let request = encode_kafka_request(&immediate_health_request(), cluster_id);
+        let response = connection.exchange_request(CALL_KEY, |out| out.extend(request)).await?;
+        let answer = decode_response_body(response).ok().and_then(|(_, body)| decode_health(body));
+        let release = answer.and_then(|mut it| it.versions.remove(&kafka_node_id(node).0));
+        // A node that starts may not answer yet, and is asked again at the next exchange.
+        let Some(release) = release else { return Ok(()) };
         if build_info::is_too_old(&release) {
             return Err(self.refuse(node));
         }
-        connection.has_accepted_release = true;
-        lock(&self.0).entry(node).and_modify(|it| *it = OldRelease::Accepted);
+        lock(&self.0).insert(node, OldRelease::Accepted);
         Ok(())
     }
-}
-
-async fn reported_release(connection: &mut PeerConnection, node: u64) -> Result<Option<String>> {
-    // Both headers end with an empty list of tagged fields.
-    let mut request = vec![0];
-    health_question().encode(&mut request, DESCRIBE_QUORUM_VERSION)?;
-    let (key, write) = (ApiKey::DescribeQuorum as i16, |out: &mut Vec<u8>| out.extend(request));
-    let correlation =
-        connection.send_versioned_request(key, DESCRIBE_QUORUM_VERSION, write).await?;
-    let mut body = connection.receive_response(correlation).await?;
-    body.try_get_u8().context("the response is empty")?;
-    let response = DescribeQuorumResponse::decode(&mut body, DESCRIBE_QUORUM_VERSION)?;
-    let answer = HealthAnswer::from_response(&response);
-    Ok(answer.and_then(|mut answer| answer.versions.remove(&kafka_node_id(node).0)))
 }
 
 #[cfg(test)]

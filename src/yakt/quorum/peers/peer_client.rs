@@ -65,14 +65,14 @@ impl PeerClient {
 
     /// An error if the peer must get no requests.
     pub(super) fn check_not_refused(&self) -> Result<()> {
-        let (identities, id) = (&self.network.identities, self.target_id);
+        let (context, id) = (&self.network.context, self.target_id);
         let directory =
-            identities.membership().member_directory(id).unwrap_or(self.member.directory_id);
+            context.membership().member_directory(id).unwrap_or(self.member.directory_id);
         ensure!(
-            !identities.divergence().is_node_diverged(id, directory),
+            !context.divergence().is_node_diverged(id, directory),
             "its metadata log has diverged from this node's"
         );
-        identities.old_releases().check(id)
+        context.old_releases().check(id)
     }
 
     /// Takes the open connection or one from the pool, or opens one. Opening continues if the caller is dropped, and the pool
@@ -95,11 +95,11 @@ impl PeerClient {
 
     /// Opens a new connection.
     pub(super) fn open_connection(&self) -> impl Future<Output = Result<PeerConnection>> + use<> {
-        let (identities, target) = (self.network.identities.clone(), self.target_id);
+        let (context, target) = (self.network.context.clone(), self.target_id);
         // The peer may have moved since this client was created.
-        let member = identities.membership().member(target).unwrap_or_else(|| self.member.clone());
+        let member = context.membership().member(target).unwrap_or_else(|| self.member.clone());
         Box::pin(async move {
-            connect::connect_to_member(&identities, target, member, CONNECT_TIMEOUT).await
+            connect::connect_to_member(&context, target, member, CONNECT_TIMEOUT).await
         })
     }
 
@@ -107,20 +107,20 @@ impl PeerClient {
     pub(super) fn write_header(&self, out: &mut Vec<u8>) {
         let directory = self
             .network
-            .identities
+            .context
             .membership()
             .member_directory(self.target_id)
             .unwrap_or(self.member.directory_id);
-        let header = self.network.identities.request_header(self.target_id, directory);
+        let header = self.network.context.request_header(self.target_id, directory);
         peer_messages::write_request_header(out, &header);
     }
 
     /// Notes what the peer has acknowledged.
     pub(super) fn record_hard_state(&self, hard_state: HardState) {
         if let Some(PeerReply { identity, status: PeerStatus::Accepted }) =
-            self.network.identities.last_reply(self.target_id)
+            self.network.context.last_reply(self.target_id)
         {
-            self.network.identities.hard_states().record_hard_state(identity, hard_state);
+            self.network.context.hard_states().record_hard_state(identity, hard_state);
         }
     }
 
@@ -129,7 +129,7 @@ impl PeerClient {
         let mut input = ByteReader(response);
         let (status, identity) = peer_messages::read_response_header(&mut input)?;
         let peer_reply = PeerReply { identity, status };
-        self.network.identities.set_last_reply(self.target_id, peer_reply);
+        self.network.context.set_last_reply(self.target_id, peer_reply);
         ensure!(status == PeerStatus::Accepted, "{}", peer_reply.error_reason(self.target_id));
         if self.with_link(|link| replace(&mut link.is_unreachable, false)) {
             tracing::info!("node {} answers again", self.target_id);

@@ -49,8 +49,6 @@ pub(crate) struct PeerConnection {
     wait_started_at: Option<Instant>,
     /// How long the peer may accept no data, or send none while a caller waits.
     pub(crate) time_limit: Duration,
-    /// Whether the peer was asked for its release, and is accepted (`old_releases.rs`).
-    pub(crate) has_accepted_release: bool,
 }
 
 impl PeerConnection {
@@ -99,7 +97,6 @@ impl PeerConnection {
             last_response_id: 0,
             wait_started_at: None,
             time_limit: RESPONSE_TIMEOUT,
-            has_accepted_release: false,
         }
     }
 

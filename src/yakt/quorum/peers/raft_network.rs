@@ -30,7 +30,7 @@ use super::connection_pool::ConnectionPool;
 use super::link_progress::{self, PeerLinks, SentEntries};
 use super::peer_client::PeerClient;
 use super::peer_connection::RESPONSE_TIMEOUT;
-use super::peer_identities::PeerIdentities;
+use super::quorum_context::QuorumContext;
 use crate::quorum::encoding::byte_reader::ByteReader;
 use crate::quorum::encoding::peer_messages::{self, AppendResponse, SnapshotStep};
 use crate::quorum::encoding::raft_values;
@@ -51,7 +51,7 @@ const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// Creates a [`PeerClient`] for each purpose and peer. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct PeerNetwork {
-    pub(super) identities: PeerIdentities,
+    pub(super) context: QuorumContext,
     pub(super) links: PeerLinks,
     pub(super) pool: ConnectionPool,
     heartbeat_interval: Duration,
@@ -59,11 +59,11 @@ pub(crate) struct PeerNetwork {
 
 impl PeerNetwork {
     pub(crate) fn new(
-        identities: PeerIdentities,
+        context: QuorumContext,
         links: PeerLinks,
         heartbeat_interval: Duration,
     ) -> Self {
-        Self { identities, links, pool: ConnectionPool::default(), heartbeat_interval }
+        Self { context, links, pool: ConnectionPool::default(), heartbeat_interval }
     }
 }
 
@@ -486,7 +486,7 @@ mod tests {
         let endpoint = Endpoint { name: "C".to_owned(), host: "127.0.0.1".to_owned(), port };
         let member = Member { directory_id: PEER.directory_id, endpoints: vec![endpoint] };
         let mut network = PeerNetwork::new(
-            PeerIdentities::new("c".to_owned(), LOCAL, ConnectionSecurity::none(), BTreeMap::new()),
+            QuorumContext::new("c".to_owned(), LOCAL, ConnectionSecurity::none(), BTreeMap::new()),
             PeerLinks::default(),
             Duration::from_millis(5),
         );

@@ -5,30 +5,30 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::peer_identities::PeerIdentities;
+use super::quorum_context::QuorumContext;
 use yakt_core::settings::Settings;
 
 /// How soon the name of a new member is watched.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs until the node stops.
-pub(crate) async fn watch_host_names(identities: PeerIdentities, settings: Arc<Settings>) {
+pub(crate) async fn watch_host_names(context: QuorumContext, settings: Arc<Settings>) {
     loop {
-        let names = peer_host_names(&identities, &settings);
-        identities.connection_security().name_resolver().watch_names(&names);
+        let names = peer_host_names(&context, &settings);
+        context.connection_security().name_resolver().watch_names(&names);
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
 /// The hosts of the other members, of the other configured voters, and of the bootstrap servers; also this node's own, if
 /// connections to these should come from it.
-fn peer_host_names(identities: &PeerIdentities, settings: &Settings) -> BTreeSet<String> {
-    let security = identities.connection_security();
-    let members = identities
+fn peer_host_names(context: &QuorumContext, settings: &Settings) -> BTreeSet<String> {
+    let security = context.connection_security();
+    let members = context
         .membership()
         .other_members()
         .into_iter()
-        .filter_map(|id| identities.membership().member(id));
+        .filter_map(|id| context.membership().member(id));
     let member_hosts =
         members.filter_map(|member| Some(security.endpoint(&member.endpoints).ok()?.host.clone()));
     let voters = settings.controller_quorum_voters.iter();
@@ -54,10 +54,10 @@ mod tests {
     fn names_of_other_members_and_configured_servers_are_watched() {
         let local_key = ReplicaKey { node_id: 1, directory_id: Uuid::from_u128(1) };
         let security = ConnectionSecurity::none();
-        let identities = PeerIdentities::new("c".to_owned(), local_key, security, BTreeMap::new());
+        let context = QuorumContext::new("c".to_owned(), local_key, security, BTreeMap::new());
         let members = [(1, "own"), (2, "voter"), (3, "learner")];
         let members = BTreeMap::from(members.map(|(id, host)| (id, Member::from_address(host, 1))));
-        identities.set_membership(&Membership::new(vec![BTreeSet::from([1, 2])], members).unwrap());
+        context.set_membership(&Membership::new(vec![BTreeSet::from([1, 2])], members).unwrap());
         let voter = |id, host: &str| (BrokerId(id), host.to_owned(), 1);
         let settings = Settings {
             node_id: BrokerId(1),
@@ -65,7 +65,7 @@ mod tests {
             controller_quorum_bootstrap_servers: vec![("bootstrap".to_owned(), 1)],
             ..Settings::default()
         };
-        let names = Vec::from_iter(peer_host_names(&identities, &settings));
+        let names = Vec::from_iter(peer_host_names(&context, &settings));
         assert_eq!(names, ["bootstrap", "configured", "learner", "voter"]);
     }
 }

@@ -105,13 +105,14 @@ fn parse_contents(bytes: &[u8], store: &StoreKeys) -> Result<StoreContents, Stri
             .map(contents_from_pkcs12)
             .map_err(explain);
     }
-    match normalization::decode(bytes) {
-        // Invalid bytes do no harm around the blocks, and are not Base64 within them.
-        Ok(decoded) => contents_from_pem(&decoded.text),
-        Err(_) => Err("it is neither PEM nor PKCS12 nor JKS; convert it with keytool \
-         -importkeystore -deststoretype PKCS12"
-            .to_owned()),
+    // Invalid bytes do no harm around the blocks, and are not Base64 within them.
+    let text = normalization::decode_lossily(bytes);
+    if !text.contains("-----BEGIN ") {
+        return Err("it is neither PEM nor PKCS12 nor JKS; convert it with keytool -importkeystore -deststoretype \
+                    PKCS12"
+            .to_owned());
     }
+    contents_from_pem(&text)
 }
 
 /// Why a private key cannot be decrypted.

@@ -15,7 +15,6 @@ use rustix::net::sockopt;
 pub(crate) use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
-pub(crate) use tokio::task::spawn;
 
 use super::allocator::reclaim_freed_memory;
 
@@ -30,12 +29,21 @@ pub(crate) fn start_runtime(thread_name: &str, thread_count: usize) -> io::Resul
         .build()
 }
 
+/// Runs a task on the current runtime. tokio's code for a task is large, and is compiled for each type of future. With the
+/// box, it is compiled once for each type of result.
+pub(crate) fn spawn<F>(future: F) -> JoinHandle<F::Output>
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    spawn_on(&Handle::current(), future)
+}
+
 /// Runs a task on the threads of this runtime.
 pub(crate) fn spawn_on<F>(runtime: &Handle, future: F) -> JoinHandle<F::Output>
 where
     F: Future<Output: Send> + Send + 'static,
 {
-    runtime.spawn(future)
+    runtime.spawn(future.boxed())
 }
 
 /// Lets the current runtime watch this socket. After an error the earlier runtime still does.
@@ -48,7 +56,7 @@ pub(crate) fn adopt_stream(stream: &mut TcpStream) -> io::Result<()> {
 pub(crate) fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
-    tokio::task::spawn_blocking(|| {
+    spawn_blocking_on(&Handle::current(), || {
         // Other threads have freed the earlier results of this one.
         reclaim_freed_memory();
         work()
@@ -60,7 +68,7 @@ pub(crate) fn spawn_blocking_on<T: Send + 'static>(
     runtime: &Handle,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
-    runtime.spawn_blocking(work)
+    runtime.spawn_blocking(Box::new(work) as Box<dyn FnOnce() -> T + Send>)
 }
 
 /// Runs `work` on a new thread. It is a future only so that the simulation can run it as a task, and it may await nothing but

@@ -25,7 +25,7 @@ use yakt::internals::controller::{BoxedFuture, Proposal, RaftClient};
 use yakt::internals::feed::PublishedState;
 use yakt::internals::feed::delayed_fetch::FetchServer;
 use yakt::internals::feed::snapshot_file::SnapshotId;
-use yakt::internals::http::{self, HttpContext, SnapshotMaker};
+use yakt::internals::http::{self, NodeContext, SnapshotMaker};
 use yakt::internals::security::TokenValidator;
 use yakt::internals::system::clock::SystemClock;
 use yakt_core::api::yakt_only::YaktRequest;
@@ -69,11 +69,11 @@ fn parse_request(bytes: &[u8]) -> Option<Request<Body>> {
 static NODE: LazyLock<(Runtime, Router)> = LazyLock::new(|| {
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.expect("a runtime without threads");
-    let router = http::router(http_context(), TokenValidator::default());
+    let router = http::router(node_context(), TokenValidator::default());
     (runtime, router)
 });
 
-fn http_context() -> HttpContext {
+fn node_context() -> NodeContext {
     let settings = Settings {
         identity: NodeIdentity { cluster_id: "a cluster".to_owned(), ..NodeIdentity::default() },
         node_id: BrokerId(3_000),
@@ -108,7 +108,7 @@ fn http_context() -> HttpContext {
         Arc::clone(&clock),
         Arc::default(),
     ));
-    HttpContext {
+    NodeContext {
         broker_connector: BrokerConnector::from_settings(&settings),
         published: state_receiver,
         feed: fetch_server,

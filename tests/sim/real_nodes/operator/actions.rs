@@ -11,7 +11,7 @@ use super::{Operator, sleep_ms};
 use crate::admin::recovery::{RecoveryPlan, finish_recovery};
 use crate::admin::voters::request_to_add;
 use crate::cli::voters::VoterCommand;
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::format::{self, FormatOptions, InitialControllers};
 use crate::real_nodes_sim::clones::Clones;
 use crate::real_nodes_sim::cluster::CLUSTER_ID;

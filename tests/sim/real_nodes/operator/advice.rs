@@ -11,7 +11,7 @@
 use super::actions::run_command;
 use super::{Operator, sleep_ms};
 use crate::admin::inspect::{ClusterStatus, status};
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::real_nodes_sim::availability::PROBLEMS_OF_THE_PAST;
 use crate::real_nodes_sim::hosts::{Host, PORT};
 use crate::real_nodes_sim::world;
@@ -59,8 +59,7 @@ impl Operator<'_> {
         let mut servers: Vec<_> = self.listed_hosts().iter().map(|it| (it.name(), PORT)).collect();
         let first = step % servers.len().max(1);
         servers.rotate_left(first);
-        let controllers =
-            BootstrapControllers { servers, security: ConnectionSecurity::none(), file: None };
+        let controllers = BootstrapControllers::new(servers, ConnectionSecurity::none());
         match run_command(Host::CLIENTS, status(&controllers)).await {
             Ok(ClusterStatus { mut health, .. }) => {
                 health.remedies.retain(|it| !PROBLEMS_OF_THE_PAST.contains(&&*it.problem));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::proxy::{APPEND, Proxy};
 use super::*;
 use crate::cli::voters::VoterCommand;
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::controller::RaftClient;
 
 fn timed_out() -> i16 {

@@ -88,6 +88,9 @@ pub struct PartitionElection {
     pub offsets_lost: i64,
     /// What can be lost, or why the partition stays offline.
     pub text: String,
+    /// Whether it stays offline until a broker is named, because a replica has a new log directory.
+    #[serde(default)]
+    pub needs_broker: bool,
 }
 
 /// A replica of a partition without a leader.
@@ -330,6 +333,7 @@ fn describe_election(
         is_at_risk: is_at_risk(choice),
         offsets_lost: choice.as_ref().map_or(0, |(_, loss)| loss.records),
         text,
+        needs_broker: matches!(choice, Err(Obstacle::ChangedDirectory)),
     }
 }
 

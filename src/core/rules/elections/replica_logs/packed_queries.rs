@@ -26,8 +26,7 @@ impl PackedQueries {
         let is_new_topic = self.last_topic_id.replace(query.topic_id) != Some(query.topic_id);
         let topic_id = is_new_topic.then_some(query.topic_id);
         let packed: PackedQuery = (topic_id, query.index, query.leader_epoch, query.compared_epoch);
-        let bytes = postcard::to_extend(&packed, std::mem::take(&mut self.bytes));
-        self.bytes = bytes.expect("ids and numbers can be encoded");
+        postcard::to_extend(&packed, &mut self.bytes).expect("ids and numbers can be encoded");
         self.count += 1;
     }
 

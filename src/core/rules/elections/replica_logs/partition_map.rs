@@ -51,8 +51,8 @@ impl<T: Serialize + DeserializeOwned> PartitionMap<T> {
 
     pub(super) fn insert(&mut self, key: PartitionKey, value: &T) {
         let (group_key, place) = locate(key);
-        let bytes = postcard::to_extend(value, Vec::with_capacity(USUAL_VALUE_BYTES));
-        let bytes = bytes.expect("numbers and lists can be encoded");
+        let mut bytes = Vec::with_capacity(USUAL_VALUE_BYTES);
+        postcard::to_extend(value, &mut bytes).expect("numbers and lists can be encoded");
         self.groups.entry(group_key).or_default().replace(place, Some(&bytes));
     }
 
@@ -110,7 +110,7 @@ impl Group {
         let mut bytes = Vec::with_capacity(self.0.len() + USUAL_VALUE_BYTES);
         bytes.extend_from_slice(&self.0[..start]);
         if let Some(value) = value {
-            bytes = postcard::to_extend(&(place, value.len()), bytes).expect("these are numbers");
+            postcard::to_extend(&(place, value.len()), &mut bytes).expect("these are numbers");
             bytes.extend_from_slice(value);
         }
         bytes.extend_from_slice(&self.0[end..]);

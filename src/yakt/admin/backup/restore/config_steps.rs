@@ -17,7 +17,8 @@ use super::order::{ConfigOrder, UnconfirmedKeys};
 use super::requests::{error_text, split_by_size, str_bytes};
 use super::{ConfigSteps, KeySteps, RestoreOutcome, RestorePlan, Setting, config_steps_of};
 use crate::admin::backup::comparison::Comparison;
-use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
+use crate::client::bootstrap_controllers::BootstrapControllers;
+use crate::client::kafka_client::KafkaClient;
 use yakt_core::base::ids::{BrokerId, ConfigKind, ConfigResource};
 use yakt_core::base::text::phrases::nodes_text;
 use yakt_core::image::Image;
@@ -63,7 +64,7 @@ impl RestorePlan {
         let (of_brokers, others) = split_by_route(self.config_steps(), brokers);
         let mut reasons = KeyReasons::new();
         if !others.is_empty() {
-            let mut client = controllers.send_to_any_controller(async |client| Ok(client)).await?;
+            let mut client = controllers.connect_to_any().await?;
             reasons = find_refused_keys(&mut client, others, "the controller").await?;
         }
         // The files of brokers differ, so each one judges the keys that it gets.

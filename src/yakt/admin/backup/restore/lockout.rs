@@ -9,9 +9,10 @@ use std::collections::BTreeSet;
 use super::setting::AclBinding;
 use super::{Difference, RestorePlan, Setting};
 use crate::admin::backup::comparison::Comparison;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::client::broker_files::BrokerFile;
 use crate::client::coordinator_requests;
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::leader_search::ELECTION_WAIT;
 use crate::client::log_fetcher::LeaderConnection;
 use yakt_core::base::ids::{ConfigKind, Offset, security_protocol};
 use yakt_core::image::Image;
@@ -56,7 +57,7 @@ impl ClusterLogins {
         node: Option<&Settings>,
         is_node_login: bool,
     ) -> Self {
-        let BootstrapControllers { security, servers, .. } = controllers;
+        let security = &controllers.security;
         let principal = security.password_user().map(|user| match image.delegation_token(&user) {
             Some(token) => token.owner.clone(),
             None => format!("User:{user}"),
@@ -76,10 +77,9 @@ impl ClusterLogins {
             };
         }
         // A controller reports that its file has such a key, but not the value.
-        let leader = LeaderConnection::connect_to_leader(security, servers).await;
-        let file = match leader {
-            Ok(Some(mut leader)) => BrokerFile::fetch_from_leader(&mut leader).await.ok(),
-            _ => None,
+        let file = match LeaderConnection::find(controllers, ELECTION_WAIT).await {
+            Ok(mut leader) => BrokerFile::fetch_from_leader(&mut leader).await.ok(),
+            Err(_) => None,
         };
         let lacks_key = |key: &str| file.as_ref().is_some_and(|it| !it.entries.contains_key(key));
         Self {

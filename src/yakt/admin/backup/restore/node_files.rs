@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use anyhow::Context;
-
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::client::broker_files::{BrokerFile, BrokerFileCache};
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::leader_search::ELECTION_WAIT;
 use crate::client::log_fetcher::LeaderConnection;
 use yakt_core::image::Image;
 use yakt_core::rules::policy::record_loss::NodeFiles;
@@ -20,10 +19,7 @@ pub(crate) async fn read_node_files(
 ) -> NodeFiles {
     let mut files = NodeFiles::default();
     let controller_file = async {
-        let leader =
-            LeaderConnection::connect_to_leader(&controllers.security, &controllers.servers)
-                .await?;
-        let mut leader = leader.context("no controller leads")?;
+        let mut leader = LeaderConnection::find(controllers, ELECTION_WAIT).await?;
         files.controller = leader.id;
         BrokerFile::fetch_from_leader(&mut leader).await
     };

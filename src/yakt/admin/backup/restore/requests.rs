@@ -18,8 +18,9 @@ use kafka_protocol::protocol::StrBytes;
 use super::setting::AclBinding;
 use super::{BrokerConfigClients, RestorePlan, Setting, SettingValue};
 use crate::admin::backup::comparison::Comparison;
-use crate::admin::send_to_leader::{send_to_leader, with_leader_first};
-use crate::client::kafka_client::{BootstrapControllers, KafkaClient};
+use crate::admin::send_to_leader::{send_operation, send_to_leader};
+use crate::client::bootstrap_controllers::BootstrapControllers;
+use crate::client::kafka_client::KafkaClient;
 use yakt_core::api::yakt_only::{PolicyRequest, RestoreScramCredential, RestoreTopic, YaktRequest};
 use yakt_core::image::QuotaEntity;
 use yakt_core::rules::access::acls::DENY;
@@ -40,15 +41,12 @@ impl RestorePlan {
         comparison: &Comparison,
     ) -> Result<()> {
         let cluster_id = &comparison.cluster_id;
-        let mut client = controllers.send_to_any_controller(async |client| Ok(client)).await?;
+        let mut client = controllers.connect_to_any().await?;
         self.write_configs(&mut client, brokers, comparison).await?;
         self.write_quotas(&mut client).await?;
 
-        let leader_first =
-            with_leader_first(controllers).await?.map(|(controllers, _)| controllers);
-        let controllers = leader_first.as_ref().unwrap_or(controllers);
         let send =
-            async |request| send_to_leader(controllers, cluster_id, &request).await.map(drop);
+            async |request| send_to_leader(controllers, Some(cluster_id), &request).await.map(drop);
         for topic in &self.topics {
             // A topic that was created over HTTP may have no partitions.
             let empty_part = topic.partitions.is_empty().then_some(&[][..]);
@@ -64,7 +62,7 @@ impl RestorePlan {
             }
         }
         if let Some(keys) = Some(self.policy_steps()).filter(|keys| !keys.is_empty()) {
-            send(YaktRequest::Policy(PolicyRequest::restore(keys))).await?;
+            send_operation(controllers, &PolicyRequest::restore(keys)).await?;
         }
         self.delete_passwords(&mut client).await?;
         self.write_acls(&mut client).await?;

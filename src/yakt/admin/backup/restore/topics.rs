@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use anyhow::{Result, bail};
 
 use super::{RestorePlan, RestoreSelection};
-use crate::admin::backup::SHORT_HISTORY_HINT;
 use crate::admin::backup::comparison::Comparison;
 use crate::admin::backup::deleted_topics::{DeletedTopic, DeletedTopics};
 use crate::admin::backup::remaining_replicas::{RemainingReplicas, restore_request};
@@ -44,9 +43,7 @@ impl RestorePlan {
             }
             match candidates[..] {
                 [] if current_image.topic_by_name(name).is_some() => {}
-                [] => bail!(
-                    "the history has no deleted topic {name}: name a backup with --from. {SHORT_HISTORY_HINT}"
-                ),
+                [] => bail!("the history has no deleted topic {name}: name a backup with --from"),
                 [topic] => {
                     plan.add_topic(topic, current_image, history, selection.is_empty_accepted, time)
                 }

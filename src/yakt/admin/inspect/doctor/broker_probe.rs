@@ -15,7 +15,7 @@ use crate::client::broker_requests::{
 };
 use crate::client::kafka_client::KafkaClient;
 use crate::client::login_backoff::RefusedOwnLogin;
-use crate::security::{ConnectionSecurity, RefusedCertificate};
+use crate::security::{ConnectionSecurity, RefusedCertificate, Unreachable};
 use yakt_core::api::message_schemas::{CLUSTER_RESPONSE, LIST_OFFSETS_RESPONSE};
 use yakt_core::base::ids::{BrokerId, TopicId};
 use yakt_core::image::{BrokerRegistration, Image, PartitionCursor, PartitionView};
@@ -102,8 +102,7 @@ impl BrokerProbe<'_> {
                 return FailureKind::ExpiredCertificate
                     .because("its certificate or its CA has expired");
             }
-            // `security/dial.rs` gives this context to every failure before the handshake.
-            let is_unreachable = error.to_string().ends_with("cannot be reached");
+            let is_unreachable = error.is::<Unreachable>();
             let kind =
                 if is_unreachable { FailureKind::Unreachable } else { FailureKind::FailedLogin };
             kind.because(error)

@@ -2,7 +2,7 @@
 
 use super::Findings;
 use crate::admin::inspect::status::status_from_yakt;
-use crate::client::kafka_client::BootstrapControllers;
+use crate::client::bootstrap_controllers::BootstrapControllers;
 use crate::security::ConnectionSecurity;
 use crate::system::build_info::{TOO_OLD, is_too_old};
 use yakt_core::base::ids::BrokerId;
@@ -19,14 +19,12 @@ pub(super) async fn check_cluster(
     servers: &[(String, u16)],
     running_node: Option<BrokerId>,
 ) -> bool {
-    let controllers =
-        BootstrapControllers { servers: servers.to_vec(), security: security.clone(), file: None };
+    let controllers = BootstrapControllers::new(servers.to_vec(), security.clone());
     let Ok(Some(status)) = status_from_yakt(&controllers).await else { return false };
-    // Controllers before 0.3.0 report no releases.
+    // The oldest controllers report no releases.
     if status.versions.is_empty() || status.versions.values().any(|it| is_too_old(it)) {
         findings.add_error(CATEGORY, format!("A controller {TOO_OLD}"));
     }
-    let notes = status.health.notes();
     let lacks_leader = status.health.problem(ProblemKind::NoLeader).is_some();
     // Such a node serves its metadata to no command, so only its status shows the ACLs.
     let (omissions, problems): (Vec<_>, Vec<_>) = (status.health.problems.into_iter())
@@ -41,7 +39,7 @@ pub(super) async fn check_cluster(
     let problems = problems.into_iter().filter(|it| {
         is_missed(it) || it.object_type == "controller" && it.severity == ProblemSeverity::Critical
     });
-    let notes = notes.into_iter().filter(|note| {
+    let notes = status.health.notes.iter().filter(|note| {
         matches!(note.kind, NoteKind::DifferentDefaults | NoteKind::ControllerWithoutVote)
     });
     let notes = notes.map(|note| note.full_text());

@@ -15,8 +15,8 @@ use anyhow::{Context, Result, ensure};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::observed_log::ObservedLog;
-use super::observed_state::ObservedState;
 use crate::admin::migration::unfinished::OBSERVER_MARKER;
+use crate::client::followed_state::FollowedState;
 use crate::feed::metadata_log::{LogHistory, MetadataLog};
 use crate::feed::snapshot_file::SnapshotId;
 use crate::format::bootstrap_checkpoint::LOG_DIRECTORY;
@@ -106,9 +106,9 @@ impl ObserverDirectory {
     }
 
     /// The state at the end of the log. Blocks.
-    pub(super) fn last_state(&self) -> Result<ObservedState> {
+    pub(super) fn last_state(&self) -> Result<FollowedState> {
         let snapshot = self.log.snapshots().pop();
-        let state = snapshot.map(|snapshot| ObservedState::load(snapshot.path(), snapshot.id()));
+        let state = snapshot.map(|snapshot| FollowedState::load(snapshot.path(), snapshot.id()));
         let mut state = state.transpose()?.unwrap_or_default();
         while state.image.end_offset() < self.log.end_offset() {
             let batches = self.log.read(state.image.end_offset(), READ_BYTES)?;
@@ -121,7 +121,7 @@ impl ObserverDirectory {
     pub(super) fn append(
         &mut self,
         batches: &[Batch],
-        state: &ObservedState,
+        state: &FollowedState,
         now: Millis,
     ) -> Result<()> {
         let is_due = self.log.is_snapshot_due(batches, &self.settings)

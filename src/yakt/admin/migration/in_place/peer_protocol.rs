@@ -25,8 +25,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::stages::{PeerState, VoterReport};
-use crate::client::quorum_description::HostAndPort;
-use crate::client::single_controller_connection::ControllerConnection;
+use crate::client::kafka_client::{HostAndPort, KafkaClient};
 use crate::security::{ConnectionSecurity, ListenerSecurity};
 use crate::system::environment::{TcpListener, TcpStream};
 use crate::system::sockets::{self, ConnectionStream, transfer};
@@ -189,14 +188,14 @@ fn checked_file_path(folder: &Path, name: &str) -> Result<PathBuf> {
 }
 
 async fn send_migration_request(
-    peer: &mut ControllerConnection,
+    peer: &mut KafkaClient,
     migration_request: &MigrationRequest,
 ) -> Result<ApiVersionsResponse> {
     let request = ApiVersionsRequest::default()
         .with_client_software_name("yakt".into())
         .with_client_software_version(env!("CARGO_PKG_VERSION").into())
         .with_unknown_tagged_field(TAG, serde_json::to_vec(migration_request)?.into());
-    let response = peer.send(&request, VERSION).await?;
+    let response = peer.send(VERSION, &request).await?;
     let fields = &response.unknown_tagged_fields;
     if let Some(message) = fields.get(&ERROR_TAG).filter(|_| !fields.contains_key(&TAG)) {
         bail!("{}", String::from_utf8_lossy(message));
@@ -208,7 +207,7 @@ async fn send_migration_request(
 /// Finds out what runs at this address. It does not ask a YAKt node whether it has a log.
 pub(crate) async fn ask_peer(security: &ConnectionSecurity, address: &HostAndPort) -> PeerState {
     let probe = async {
-        let mut peer = ControllerConnection::open(security, address).await?;
+        let mut peer = KafkaClient::connect(security, address).await?;
         let response = send_migration_request(&mut peer, &MigrationRequest::Report).await?;
         // YAKt's elections do not use Kafka's requests.
         let has_vote = response.api_keys.iter().any(|api| api.api_key == ApiKey::Vote as i16);
@@ -227,7 +226,7 @@ pub(crate) async fn download(
     address: &HostAndPort,
     folder: &Path,
 ) -> Result<()> {
-    let mut peer = ControllerConnection::open(security, address).await?;
+    let mut peer = KafkaClient::connect(security, address).await?;
     let mut fetch = async |request: MigrationRequest| {
         let mut response = send_migration_request(&mut peer, &request).await?;
         response.unknown_tagged_fields.remove(&TAG).context("it does not migrate any more")
@@ -295,12 +294,12 @@ mod tests {
         download(&security, &address, to.path()).await.unwrap();
         assert!(fs::read(to.path().join("0.log")).unwrap() == content);
 
-        let mut peer = ControllerConnection::open(&security, &address).await.unwrap();
+        let mut peer = KafkaClient::connect(&security, &address).await.unwrap();
         let escaping_request =
             MigrationRequest::ReadFile { name: "../other".to_owned(), position: 0 };
         let error = send_migration_request(&mut peer, &escaping_request).await.unwrap_err();
         assert_eq!(error.to_string(), "../other is not a file name");
-        peer.send(&ApiVersionsRequest::default(), VERSION).await.expect_err("a broker's request");
+        peer.send(VERSION, &ApiVersionsRequest::default()).await.expect_err("a broker's request");
     }
 
     #[tokio::test]
@@ -311,7 +310,7 @@ mod tests {
             let address = start_server(Settings::default(), root.path(), objection.clone()).await;
             let state = ask_peer(&security, &address).await;
             assert!(matches!(state, PeerState::Migrating(it) if it.objection == objection));
-            let mut peer = ControllerConnection::open(&security, &address).await.unwrap();
+            let mut peer = KafkaClient::connect(&security, &address).await.unwrap();
             let response = send_migration_request(&mut peer, &MigrationRequest::Report).await;
             let has_error = response.unwrap().unknown_tagged_fields.contains_key(&ERROR_TAG);
             assert_eq!(has_error, objection.is_some());

@@ -11,7 +11,7 @@ use tokio::sync::{Mutex as AsyncMutex, watch as watch_channel};
 
 use super::log_part::DescribedPart;
 use crate::feed::PublishedState;
-use crate::http::HttpContext;
+use crate::http::NodeContext;
 use crate::http::history::committed_log::CommittedLog;
 use crate::http::history::deleted_names::DeletedNames;
 use crate::http::legacy::endpoints::quorum_role;
@@ -96,7 +96,7 @@ impl SharedLogReader {
     /// Updates from now on.
     pub(super) fn subscribe(
         &self,
-        context: &HttpContext,
+        context: &NodeContext,
         names: DeletedNames,
     ) -> watch_channel::Receiver<Arc<WatchUpdate>> {
         let start_reader = || {
@@ -113,7 +113,7 @@ impl SharedLogReader {
     /// Reads the log after each commit, until the node stops.
     async fn read_after_commits(
         self,
-        context: HttpContext,
+        context: NodeContext,
         names: DeletedNames,
         update_sender: watch_channel::Sender<Arc<WatchUpdate>>,
     ) {

@@ -18,8 +18,6 @@ use yakt_core::base::ids::{Epoch, Offset};
 
 /// The header with the cursor.
 const CURSOR: HeaderName = HeaderName::from_static("yakt-cursor");
-/// No log has an offset from here on. Releases up to 0.7.0 gave such numbers, and negative ones, in place of some cursors.
-const FOREIGN_NUMBER_MIN: i64 = 1_000_000_000_000_000;
 
 /// A position in the changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -50,8 +48,6 @@ pub(in crate::http) struct ClientCursor {
 enum CursorSource {
     /// It is a bare offset.
     Unknown,
-    /// It is a number that is no offset.
-    Foreign,
     /// The log that had this end offset and last epoch.
     State(Offset, Epoch),
 }
@@ -71,12 +67,10 @@ impl ClientCursor {
         (offset.max(read_start) <= end_offset).then_some(Self { position, source, rights_tag })
     }
 
+    /// A negative number is before every record, as 0 is.
     pub(in crate::http) fn from_number(number: i64) -> Self {
-        let (offset, source) = match number {
-            0..FOREIGN_NUMBER_MIN => (number, CursorSource::Unknown),
-            _ => (0, CursorSource::Foreign),
-        };
-        Self { position: DeltaPosition::at_offset(offset), source, rights_tag: None }
+        let position = DeltaPosition::at_offset(number.max(0));
+        Self { position, source: CursorSource::Unknown, rights_tag: None }
     }
 
     pub(in crate::http) fn is_exact(self) -> bool {
@@ -97,7 +91,7 @@ impl ClientCursor {
     pub(in crate::http) fn required_offset(self) -> Offset {
         match self.source {
             CursorSource::State(end_offset, _) => end_offset,
-            _ => self.position.offset,
+            CursorSource::Unknown => self.position.offset,
         }
     }
 
@@ -107,7 +101,6 @@ impl ClientCursor {
         self.required_offset() <= state.image.end_offset()
             && match self.source {
                 CursorSource::Unknown => self.position.offset == 0 || self.is_trusted_offset(state),
-                CursorSource::Foreign => false,
                 CursorSource::State(end_offset, epoch) => state.log.holds(end_offset, epoch),
             }
     }

@@ -27,13 +27,13 @@ impl Quorum {
         &self,
         id: Uuid,
     ) -> impl Future<Output = Uuid> + use<> {
-        let identities = self.0.latencies.identities.clone();
+        let context = self.0.latencies.context.clone();
         async move {
-            let mut signs = identities.watch_signs();
-            while identities.local_key().directory_id == id {
+            let mut signs = context.watch_signs();
+            while context.local_key().directory_id == id {
                 signs.changed().await.ok();
             }
-            identities.local_key().directory_id
+            context.local_key().directory_id
         }
     }
 

@@ -10,9 +10,9 @@ fn starting_node_waits_for_slow_answers_before_it_votes() {
         nodes.delay_packets(2, answer_delay);
         nodes.start(2).await;
         nodes.start(1).await;
-        let identities = nodes.quorum(1).0.latencies.identities.clone();
-        assert!(identities.hard_states().is_check_pending());
-        wait_until("the check has ended", || !identities.hard_states().is_check_pending()).await;
-        assert!(identities.round_trips().recent()[&2] >= answer_delay);
+        let context = nodes.quorum(1).0.latencies.context.clone();
+        assert!(context.hard_states().is_check_pending());
+        wait_until("the check has ended", || !context.hard_states().is_check_pending()).await;
+        assert!(context.round_trips().recent()[&2] >= answer_delay);
     });
 }

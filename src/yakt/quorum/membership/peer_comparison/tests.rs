@@ -16,12 +16,12 @@ use yakt_core::settings::Settings;
 
 const YEAR_MS: i64 = 365 * 86_400_000;
 
-fn identities(node: &Quorum) -> PeerIdentities {
-    node.0.latencies.identities.clone()
+fn context(node: &Quorum) -> QuorumContext {
+    node.0.latencies.context.clone()
 }
 
 fn findings(node: &Quorum) -> Vec<String> {
-    let findings = identities(node).connection_security().findings().all().into_iter();
+    let findings = context(node).connection_security().findings().all().into_iter();
     let kinds = [FindingKind::DifferentState, FindingKind::WrongClock];
     let findings = findings.filter(|finding| kinds.contains(&finding.kind));
     findings.map(|it| format!("{}: {}", it.kind.problem_name(), it.observation)).collect()
@@ -49,13 +49,13 @@ fn end_offset(node: &Quorum) -> i64 {
 }
 
 fn newest_hash(node: &Quorum) -> Option<StateHash> {
-    identities(node).state_hashes().report().hashes.first().copied()
+    context(node).state_hashes().report().hashes.first().copied()
 }
 
 async fn offer_leadership(from: &Quorum, to: &Quorum) -> PeerStatus {
     let vote = from.0.raft.with_raft_state(|state| *state.vote_ref()).await.unwrap();
-    let key = identities(to).local_key();
-    let header = identities(from).request_header(key.node_id, key.directory_id);
+    let key = context(to).local_key();
+    let header = context(from).request_header(key.node_id, key.directory_id);
     let mut body = Vec::new();
     peer_messages::write_request_header(&mut body, &header);
     let request = openraft::raft::TransferLeaderRequest::new(vote, key.node_id, None);
@@ -74,18 +74,18 @@ fn leader_with_a_wrong_state_resigns_and_is_repaired_by_an_empty_directory() {
         let offset = batch.next_offset();
         nodes.propose(wrong, batch, &wrong_batch);
         // Otherwise the next comparison may be a minute away.
-        (1..=3).for_each(|id| identities(&node(id)).state_hashes().image_capture.request(offset));
+        (1..=3).for_each(|id| context(&node(id)).state_hashes().image_capture.request(offset));
         let leads = |id: &u64| node(*id).0.publisher.current_state().quorum.active;
         wait_until("it resigns", || others.iter().any(leads)).await;
         let [finding] = &findings(&node(wrong))[..] else { panic!("{:?}", findings(&node(wrong))) };
         let expected = format!("different_state: the metadata at offset {offset} differs");
         assert!(finding.starts_with(&expected), "{finding}");
-        assert!(!identities(&node(wrong)).check().can_become_candidate());
+        assert!(!context(&node(wrong)).check().can_become_candidate());
         let has_wrong_image = |id: &u64| node(*id).0.publisher.current_state().has_wrong_image;
         assert_eq!((1..=3).filter(has_wrong_image).collect::<Vec<_>>(), [wrong]);
         let leader = node(others.into_iter().find(leads).unwrap());
-        wait_until("the leader knows", || !identities(&leader).check().may_lead(wrong)).await;
-        assert!(others.iter().all(|id| identities(&leader).check().may_lead(*id)));
+        wait_until("the leader knows", || !context(&leader).check().may_lead(wrong)).await;
+        assert!(others.iter().all(|id| context(&leader).check().may_lead(*id)));
         assert_eq!(offer_leadership(&leader, &node(wrong)).await, PeerStatus::Refused);
 
         nodes.stop(wrong).await;
@@ -93,13 +93,13 @@ fn leader_with_a_wrong_state_resigns_and_is_repaired_by_an_empty_directory() {
         nodes.start(wrong).await;
         wait_until("all voters have one hash", || {
             let hash = newest_hash(&node(wrong)).filter(|hash| hash.end_offset >= offset);
-            identities(&node(wrong)).membership().local().status() == VotingStatus::Voter
+            context(&node(wrong)).membership().local().status() == VotingStatus::Voter
                 && hash.is_some()
                 && others.iter().all(|id| newest_hash(&node(*id)) == hash)
         })
         .await;
         let is_well =
-            |node: Quorum| findings(&node).is_empty() && identities(&node).check().may_lead(wrong);
+            |node: Quorum| findings(&node).is_empty() && context(&node).check().may_lead(wrong);
         wait_until("nothing is reported", || (1..=3).map(node).all(is_well)).await;
         assert!(!has_wrong_image(&wrong));
     });
@@ -116,8 +116,7 @@ fn without_a_majority_the_node_that_differs_from_its_leader_refuses_reads() {
         let offset = batch.next_offset();
         nodes.propose(leader, batch, &other_batch);
         let ids = [leader, follower];
-        ids.iter()
-            .for_each(|id| identities(&node(*id)).state_hashes().image_capture.request(offset));
+        ids.iter().for_each(|id| context(&node(*id)).state_hashes().image_capture.request(offset));
         wait_until("both know", || ids.iter().all(|id| !findings(&node(*id)).is_empty())).await;
         let has_wrong_image = |id| node(id).0.publisher.current_state().has_wrong_image;
         assert_eq!(ids.map(has_wrong_image), [false, true]);
@@ -132,10 +131,10 @@ fn nodes_hash_the_same_offset_while_the_log_grows() {
         wait_until("the first comparison is over", || all_nodes.iter().all(has_hash)).await;
         let offset = end_offset(&nodes.quorum(leader)) + 2;
         for node in &all_nodes {
-            identities(node).state_hashes().image_capture.request(offset);
+            context(node).state_hashes().image_capture.request(offset);
         }
         let has_common_hash = || {
-            let reports = all_nodes.each_ref().map(|node| identities(node).state_hashes().report());
+            let reports = all_nodes.each_ref().map(|node| context(node).state_hashes().report());
             let mut hashes = reports[0].hashes.iter().filter(|hash| hash.end_offset >= offset);
             hashes.any(|hash| reports.iter().all(|report| report.hashes.contains(hash)))
         };

@@ -1,6 +1,6 @@
 //! The findings for stand-ins of brokers.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult,
@@ -45,7 +45,8 @@ impl StandIn {
             stream.read_exact(&mut request).await?;
             let [key, version] =
                 [0, 2].map(|at| i16::from_be_bytes([request[at], request[at + 1]]));
-            let response = self.response(ApiKey::try_from(key).unwrap(), version);
+            let response =
+                self.response(ApiKey::try_from(key).unwrap(), version, (&request[4..]).get_i32());
             let mut frame = BytesMut::new();
             frame.put_u32(response.len() as u32);
             frame.put(response);
@@ -53,9 +54,12 @@ impl StandIn {
         }
     }
 
-    fn response(self, key: ApiKey, version: i16) -> Bytes {
+    fn response(self, key: ApiKey, version: i16, correlation_id: i32) -> Bytes {
         let mut bytes = BytesMut::new();
-        ResponseHeader::default().encode(&mut bytes, 1).unwrap();
+        ResponseHeader::default()
+            .with_correlation_id(correlation_id)
+            .encode(&mut bytes, 1)
+            .unwrap();
         match key {
             ApiKey::DescribeCluster => DescribeClusterResponse::default()
                 .with_cluster_id(self.cluster_id.into())

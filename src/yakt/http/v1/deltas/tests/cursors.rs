@@ -57,16 +57,15 @@ fn cursors_of_a_lost_log_are_recognized() {
 }
 
 #[test]
-fn malformed_cursors_are_rejected_and_numbers_that_are_no_offsets_fit_no_log() {
+fn malformed_cursors_are_rejected_and_offsets_beyond_the_end_fit_no_log() {
     for text in
         ["", "x", "1-2-3", "1-0-3-4-5-6", "9-0-3-4", "1-9-3-4", "1-0-3-9999999999", "1--3-4"]
     {
         assert_eq!(ClientCursor::parse(text), None, "{text}");
     }
-    for number in [-1, -(1 << 32) - 1, i64::MIN, 1_000_100_000_000_001] {
-        let state = published_state(&TestCluster::new().with_brokers(1).image, &[(1, 0)]);
-        assert!(!ClientCursor::from_number(number).is_from_log(&state), "{number}");
-    }
+    let state = published_state(&TestCluster::new().with_brokers(1).image, &[(1, 0)]);
+    assert!(!ClientCursor::from_number(i64::MAX).is_from_log(&state));
+    assert_eq!(ClientCursor::from_number(-1), ClientCursor::from_number(0));
 }
 
 fn create_and_delete(mut fixture: TestCluster, topic_count: usize) -> TestCluster {

@@ -1,12 +1,16 @@
-//! What an observer builds from the records of Apache's controllers.
+//! What a command or an observer builds from the records of running controllers.
 //!
 //! A node reads a record of a later version with the newest layout that it knows, as Kafka does, since its own quorum writes
-//! none. The controllers of an observer can be newer than it, so here such a record is an error.
+//! none. The controllers can be newer than a command, so here such a record is an error.
 
+use std::fs::File;
+use std::io::Seek;
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 
+use super::log_fetcher::{LeaderConnection, download_snapshot};
+use super::quorum_follower::cannot_apply;
 use crate::feed::snapshot_file::{self, SnapshotId};
 use yakt_core::base::ids::Millis;
 use yakt_core::image::{ApplyError, Image, SnapshotLoader};
@@ -15,18 +19,18 @@ use yakt_core::records::batch::Batch;
 
 /// An image, with what it does not keep.
 #[derive(Clone, Default)]
-pub(super) struct ObservedState {
+pub(crate) struct FollowedState {
     /// It includes an open metadata transaction.
-    pub(super) image: Image,
+    pub(crate) image: Image,
     /// The state of a migration from ZooKeeper.
-    pub(super) zookeeper_state: Option<i8>,
+    pub(crate) zookeeper_state: Option<i8>,
     /// The log time at which the last epoch began, if that is after the snapshot.
-    pub(super) epoch_start_time: Option<Millis>,
+    pub(crate) epoch_start_time: Option<Millis>,
 }
 
-impl ObservedState {
+impl FollowedState {
     /// Reads a snapshot file. A record that cannot be applied is an [`ApplyError`]. Blocks.
-    pub(super) fn load(path: &Path, id: SnapshotId) -> Result<Self> {
+    pub(crate) fn load(path: &Path, id: SnapshotId) -> Result<Self> {
         let contents = snapshot_file::read(path)?;
         let mut loader = SnapshotLoader::new(id.end_offset, id.epoch, None)?;
         contents.head.records().iter().for_each(|record| loader.control(record));
@@ -41,8 +45,26 @@ impl ObservedState {
         Ok(Self { image: loader.finish()?, ..state })
     }
 
+    pub(crate) fn end(&self) -> SnapshotId {
+        SnapshotId { epoch: self.image.last_epoch(), end_offset: self.image.end_offset() }
+    }
+
+    /// Writes a snapshot of the leader into this empty file, and reads it. `path` opens that file.
+    pub(crate) async fn download(
+        leader: &mut LeaderConnection,
+        id: SnapshotId,
+        (file, path): (&mut File, &Path),
+    ) -> Result<Self> {
+        let download = download_snapshot(&mut leader.connection, leader.epoch, id, file).await;
+        download.context("the leader's snapshot")?;
+        file.rewind()?;
+        Self::load(path, id).map_err(|error| {
+            if error.is::<ApplyError>() { cannot_apply(id.end_offset, &error) } else { error }
+        })
+    }
+
     /// After an error the state is inconsistent, and must be dropped.
-    pub(super) fn apply_batch(&mut self, batch: &Batch) -> Result<()> {
+    pub(crate) fn apply_batch(&mut self, batch: &Batch) -> Result<()> {
         if batch.epoch() > self.image.last_epoch() {
             self.epoch_start_time = Some(batch.time());
         }

@@ -28,10 +28,10 @@ use yakt_core::observations::quorum_observation::QuorumObservation;
 
 /// Clones share one state.
 #[derive(Clone, Debug)]
-pub(crate) struct PeerIdentities(Arc<PeerIdentitiesInner>);
+pub(crate) struct QuorumContext(Arc<QuorumContextInner>);
 
 #[derive(Debug)]
-struct PeerIdentitiesInner {
+struct QuorumContextInner {
     cluster_id: Arc<str>,
     membership: KnownMembership,
     /// Its receivers also wake at each change of the members and of their answers.
@@ -50,7 +50,7 @@ struct PeerIdentitiesInner {
     observation: Arc<Mutex<QuorumObservation>>,
 }
 
-impl PeerIdentities {
+impl QuorumContext {
     /// `configured_members` are the voters of `controller.quorum.voters`.
     pub(crate) fn new(
         cluster_id: String,
@@ -79,7 +79,7 @@ impl PeerIdentities {
         former_addresses: FormerAddresses,
         clock: Arc<QuorumClock>,
     ) -> Self {
-        Self(Arc::new(PeerIdentitiesInner {
+        Self(Arc::new(QuorumContextInner {
             cluster_id: cluster_id.into(),
             membership: KnownMembership::new(local_key),
             signs: watch::Sender::default(),
