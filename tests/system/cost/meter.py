@@ -241,12 +241,16 @@ class Measurement:
             elif self.cost.cpu_ms > active_ms + BACKGROUND_MS_MAX and not self.probe.is_pending:
                 self.has_background_work = True
                 return
-            if has_events or self.probe.is_pending or is_working(self.cluster.pid):
+            if has_events or self.probe.is_pending or self.is_any_process_working():
                 active_at = time.monotonic()
             elif not is_waiting or (self.command is None and time.monotonic() > active_at + idle_seconds):
                 return
             elif time.monotonic() > active_at + IDLE_SECONDS and self.heartbeat_rounds < HEARTBEAT_ROUNDS_MAX:
                 self.heartbeat_rounds += self.cluster.send_heartbeats()
+
+    def is_any_process_working(self) -> bool:
+        """A command that still starts must not use up the rounds of heartbeats that its request will wait for."""
+        return is_working(self.cluster.pid) or (self.command is not None and is_working(self.command.pid))
 
     def serve_clients(self) -> bool:
         events = self.poller.poll(SAMPLE_INTERVAL_SECONDS)
