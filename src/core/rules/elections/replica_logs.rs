@@ -48,8 +48,17 @@ pub struct LogQuery {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueryFailure {
     pub reason: Arc<str>,
-    /// Whether the configuration or the permissions do not allow the query, so that no election waits for it.
-    pub is_refused: bool,
+    pub kind: FailureKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FailureKind {
+    /// The broker has given no usable response, but may give one later.
+    Failed,
+    /// The same, because a quota of the broker limits the size of a response.
+    Throttled,
+    /// The configuration or the permissions do not allow the query, so that no election waits for it.
+    Refused,
 }
 
 /// The result of a [`LogQuery`], with all that a comparison needs.
@@ -171,13 +180,12 @@ fn running_replicas(view: PartitionView<'_>) -> impl Iterator<Item = (usize, Bro
 }
 
 impl QueryFailure {
-    /// The broker has given no usable response, but may give one later.
     pub fn failed(reason: impl Into<Arc<str>>) -> Self {
-        Self { reason: reason.into(), is_refused: false }
+        Self { reason: reason.into(), kind: FailureKind::Failed }
     }
 
     pub fn refused(reason: impl Into<Arc<str>>) -> Self {
-        Self { reason: reason.into(), is_refused: true }
+        Self { reason: reason.into(), kind: FailureKind::Refused }
     }
 }
 
