@@ -473,8 +473,9 @@ fn build_router(
 ) -> Router {
     // axum clones the state at each layer of each request.
     let context = Arc::new(context);
-    let document = Arc::new(openapi::openapi_document(&routes));
     let authenticator = Arc::new(authenticator);
+    let mut extensions = shared_extensions(&context);
+    extensions.insert(unknown_routes::KnownRoutes::new(&routes));
     let mut read_rules = BTreeMap::new();
     for route in routes {
         for path in &route.paths {
@@ -503,8 +504,6 @@ fn build_router(
             router = router.route(path, handler.clone());
         }
     }
-    let mut extensions = shared_extensions(&context);
-    extensions.insert(document);
     let shared = Arc::new(RouterShared {
         context: context.clone(),
         extensions,

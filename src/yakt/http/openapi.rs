@@ -2,9 +2,8 @@
 
 pub(super) mod schemas;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use axum::Extension;
 use axum::middleware;
 use axum::response::Response;
 use serde_json::{Map, Value, json};
@@ -330,8 +329,9 @@ fn operation_id(method: &str, path: &str) -> String {
     })
 }
 
-/// The OpenAPI document for these routes.
-pub(super) fn openapi_document(routes: &[Route]) -> Value {
+/// The OpenAPI document. It always has all routes, because its components refer to each other.
+fn openapi_document() -> Value {
+    let routes = &super::all_routes();
     let mut paths = Map::new();
     let mut schemas = Components::new();
     for route in routes {
@@ -437,8 +437,9 @@ fn error_schema() -> Value {
 }
 
 /// `GET /openapi.json`.
-pub(super) async fn get_openapi_document(Extension(document): Extension<Arc<Value>>) -> Response {
-    json_response(&*document)
+pub(super) async fn get_openapi_document() -> Response {
+    static DOCUMENT: LazyLock<Value> = LazyLock::new(openapi_document);
+    json_response(&*DOCUMENT)
 }
 
 #[cfg(test)]
@@ -448,7 +449,7 @@ mod tests {
     use super::*;
 
     fn all_operations() -> Vec<Value> {
-        let document = openapi_document(&super::super::all_routes());
+        let document = openapi_document();
         let paths = document["paths"].as_object().unwrap().values();
         paths.flat_map(|path| path.as_object().unwrap().values().cloned()).collect()
     }
@@ -508,7 +509,7 @@ mod tests {
     #[test]
     fn document_lists_all_routes_and_resolves_references() {
         let routes = super::super::all_routes();
-        let document = openapi_document(&routes);
+        let document = openapi_document();
         let documented_paths: Vec<_> =
             document["paths"].as_object().expect("paths").keys().collect();
         let paths: Vec<_> = routes.iter().flat_map(|route| &route.paths).collect();

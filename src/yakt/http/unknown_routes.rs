@@ -1,19 +1,29 @@
-//! The errors for an unknown path or method. They name what the OpenAPI document has instead.
+//! The errors for an unknown path or method. They name what the listener has instead.
 
 use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::MatchedPath;
 use axum::http::{Method, StatusCode, Uri};
-use serde_json::Value;
 
+use super::openapi::Route;
 use super::response::HttpError;
 
+/// Each path of a listener with each of its methods, in the order of the routes.
+#[derive(Clone)]
+pub(super) struct KnownRoutes(Arc<[(&'static str, &'static str)]>);
+
+impl KnownRoutes {
+    pub(super) fn new(routes: &[Route]) -> Self {
+        let pairs = routes.iter().flat_map(|it| it.paths.iter().map(|path| (*path, it.method)));
+        Self(pairs.collect())
+    }
+}
+
 /// 404.
-pub(super) async fn refuse_path(Extension(document): Extension<Arc<Value>>, uri: Uri) -> HttpError {
+pub(super) async fn refuse_path(Extension(routes): Extension<KnownRoutes>, uri: Uri) -> HttpError {
     let path = uri.path();
-    let known_paths = document["paths"].as_object().into_iter().flat_map(|paths| paths.keys());
-    let known_paths: Vec<_> = known_paths.map(String::as_str).collect();
+    let known_paths: Vec<_> = routes.0.iter().map(|(path, _)| *path).collect();
     let stem = path_stem(path);
     let advice = match known_paths.iter().find(|known_path| path_stem(known_path) == stem) {
         Some(similar_path) => format!("Use {similar_path}."),
@@ -33,16 +43,17 @@ fn path_stem(path: &str) -> String {
 
 /// 405.
 pub(super) async fn refuse_method(
-    Extension(document): Extension<Arc<Value>>,
+    Extension(routes): Extension<KnownRoutes>,
     route: MatchedPath,
     method: Method,
     uri: Uri,
 ) -> HttpError {
-    let methods = match document["paths"][route.as_str()].as_object() {
-        Some(operations) => operations.keys().map(|method| method.to_uppercase()).collect(),
-        // The document does not have the pages of the console.
-        None => vec![Method::GET.to_string()],
-    };
+    let of_this_path = routes.0.iter().filter(|(path, _)| *path == route.as_str());
+    let mut methods: Vec<_> = of_this_path.map(|(_, method)| method.to_uppercase()).collect();
+    if methods.is_empty() {
+        // The table of routes does not have the pages of the console.
+        methods.push(Method::GET.to_string());
+    }
     let mut text = format!("{} does not take {method}. Use {}.", uri.path(), methods.join(" or "));
     if let Some(request) = kafka_request(route.as_str(), &method) {
         text += &format!(

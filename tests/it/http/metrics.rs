@@ -1,9 +1,10 @@
-//! Tests the list of metrics that `/metrics` exposes.
+//! Tests the list of metrics that `/metrics` exposes, and the listener that serves only monitoring.
 
 use serde_json::json;
 use yakt_core::base::ids::BrokerId;
+use yakt_core::settings::listeners::HttpListener;
 
-use super::client::Client;
+use super::client::{Client, send_raw_request};
 use super::node::Node;
 use crate::requests;
 
@@ -209,4 +210,25 @@ async fn kafka_metrics_are_exposed_in_both_spellings() {
     let types: Vec<_> = page.body.lines().filter(|line| line.starts_with("# TYPE")).collect();
     let distinct: std::collections::BTreeSet<_> = types.iter().collect();
     assert_eq!(types.len(), distinct.len());
+}
+
+#[tokio::test]
+async fn listener_for_metrics_serves_only_metrics_and_health() {
+    let node = Node::with_settings(|settings| {
+        settings.yakt_http_metrics_listeners = vec![HttpListener::plain("127.0.0.1", 0)];
+        settings.yakt_http_console = false;
+    })
+    .await;
+    let &[api, monitoring] = node.http.addresses() else { panic!("two listeners are expected") };
+    for (path, expected) in [
+        ("/metrics", [200, 200]),
+        ("/healthz", [200, 200]),
+        ("/readyz", [200, 200]),
+        ("/openapi.json", [200, 404]),
+        ("/v1/topics", [200, 404]),
+        ("/", [404, 404]),
+    ] {
+        let status = async |address| send_raw_request(address, "GET", path, &[], "").await.status;
+        assert_eq!([status(api).await, status(monitoring).await], expected, "{path}");
+    }
 }

@@ -24,8 +24,7 @@ pub(in crate::http) fn split_into_variants<T: ToSchema>(
     components: &mut Components,
     variants: impl IntoIterator<Item = UnionVariant>,
 ) {
-    // The listener for metrics has only some of the routes.
-    let Some(object) = components.remove(&*T::name()) else { return };
+    let object = components.remove(&*T::name()).expect("a route responds with this type");
     let mut references = Vec::new();
     for UnionVariant { name, fields } in variants {
         let mut schema = object.clone();
