@@ -11,8 +11,6 @@ use super::remedies::fill_template;
 use crate::base::ids::{BrokerId, QuorumView};
 use crate::settings::{LOG_COMPARISON_KEY, Settings};
 
-/// Each note about a difference begins with this.
-
 /// The values of these keys on one node.
 pub fn protective_defaults(settings: &Settings) -> BTreeMap<String, String> {
     fn optional(value: Option<impl ToString>) -> String {
