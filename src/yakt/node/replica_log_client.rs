@@ -21,7 +21,9 @@ use yakt_core::api::message_schemas::{FETCH_RESPONSE, LIST_OFFSETS_RESPONSE};
 use yakt_core::base::ids::Epoch;
 use yakt_core::image::{BrokerRegistration, Image};
 use yakt_core::rules::elections::replica_logs::log_search::{DivergingEpoch, LogSearch};
-use yakt_core::rules::elections::replica_logs::{FailureKind, LogQuery, QueryFailure, QueryResult};
+use yakt_core::rules::elections::replica_logs::{
+    LogQuery, QueryFailure, QueryFailureKind, QueryResult,
+};
 
 const EARLIEST_TIMESTAMP: i64 = -2;
 /// After a throttled Fetch, the next attempt has this many times fewer partitions, but no fewer than the minimum.
@@ -53,7 +55,7 @@ pub(super) async fn query_logs(
         match search_logs(&mut client, image, &queries[..count]).await {
             Ok(results) => {
                 let reason = Throttled.to_string().into();
-                break (results, QueryFailure { reason, kind: FailureKind::Throttled });
+                break (results, QueryFailure { reason, kind: QueryFailureKind::Throttled });
             }
             Err(error) if error.is::<Throttled>() && count > THROTTLED_PARTITIONS_MIN => {
                 count = THROTTLED_PARTITIONS_MIN.max(count / THROTTLE_DIVISOR);

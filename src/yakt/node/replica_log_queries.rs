@@ -22,7 +22,7 @@ use yakt_core::image::{BrokerRegistration, Image};
 use yakt_core::observations::NodeObservations;
 use yakt_core::rules::elections::replica_logs::isr_history::IsrHistory;
 use yakt_core::rules::elections::replica_logs::{
-    FailureKind, LogQuery, PackedQueries, QueryResult, ReplicaLogs,
+    LogQuery, PackedQueries, QueryFailureKind, QueryResult, ReplicaLogs,
 };
 use yakt_core::settings::Settings;
 
@@ -274,7 +274,7 @@ impl OpenQueries<'_> {
         self.part_counts.retain(|_, count| *count > 0);
         let is_throttled = matches!(
             results.last(),
-            Some((_, Err(failure))) if failure.kind == FailureKind::Throttled
+            Some((_, Err(failure))) if failure.kind == QueryFailureKind::Throttled
         );
         if is_throttled && self.throttled_brokers.insert(*broker) {
             tracing::warn!(

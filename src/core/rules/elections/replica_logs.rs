@@ -48,11 +48,11 @@ pub struct LogQuery {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueryFailure {
     pub reason: Arc<str>,
-    pub kind: FailureKind,
+    pub kind: QueryFailureKind,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FailureKind {
+pub enum QueryFailureKind {
     /// The broker has given no usable response, but may give one later.
     Failed,
     /// The same, because a quota of the broker limits the size of a response.
@@ -181,11 +181,11 @@ fn running_replicas(view: PartitionView<'_>) -> impl Iterator<Item = (usize, Bro
 
 impl QueryFailure {
     pub fn failed(reason: impl Into<Arc<str>>) -> Self {
-        Self { reason: reason.into(), kind: FailureKind::Failed }
+        Self { reason: reason.into(), kind: QueryFailureKind::Failed }
     }
 
     pub fn refused(reason: impl Into<Arc<str>>) -> Self {
-        Self { reason: reason.into(), kind: FailureKind::Refused }
+        Self { reason: reason.into(), kind: QueryFailureKind::Refused }
     }
 }
 

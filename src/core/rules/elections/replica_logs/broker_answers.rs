@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::partition_map::PartitionMap;
 use super::{
-    ANSWER_WAIT_MS, FailureKind, LogQuery, PartitionKey, QueryFailure, QueryResult, ReplicaLog,
+    ANSWER_WAIT_MS, LogQuery, PartitionKey, QueryFailure, QueryFailureKind, QueryResult, ReplicaLog,
 };
 use crate::base::ids::{BrokerEpoch, Epoch};
 use crate::base::time_and_random::Ticks;
@@ -176,7 +176,7 @@ impl BrokerAnswers {
 
 /// Whether the query is refused, or has failed for [`ANSWER_WAIT_MS`].
 fn is_lasting(failure: &QueryFailure, since: Ticks, now: Ticks) -> bool {
-    failure.kind == FailureKind::Refused || now.ms_since(since) >= ANSWER_WAIT_MS
+    failure.kind == QueryFailureKind::Refused || now.ms_since(since) >= ANSWER_WAIT_MS
 }
 
 #[cfg(test)]
