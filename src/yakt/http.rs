@@ -193,7 +193,7 @@ fn all_routes() -> Vec<Route> {
             .with_hidden(HiddenKind::ALL),
         Route::get("/v1/watch", CHANGES, get(history::watch_stream::get_watch_stream))
             .with_read_rule(History)
-            .with_description("New audit entries as server-sent events: hello, change, quorum, reset.")
+            .with_description("New audit entries as server-sent events: hello, change, quorum, reset, warning.")
             .with_query::<history::watch_stream::WatchQuery>()
             .with_bytes_response("text/event-stream")
             .with_hidden(HiddenKind::ALL),

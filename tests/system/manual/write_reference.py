@@ -199,6 +199,8 @@ CONDITIONAL_METRICS = [
     "| `yakt_certificate_end_seconds` | gauge |  | Earliest expiry of this node's certificates, in seconds since 1970; only with TLS |",
     "| `yakt_peer_round_trip_seconds` | gauge | peer | The round trip to each other controller that has answered recently; not on a single node |",
 ]
+# The leader has these while a quota limits the partitions that a client creates.
+QUOTA_METRICS = ["kafka_server_controllermutation_tokens", "kafka_server_controllermutation_throttle_time"]
 
 
 # The domain and the group of a metric of Kafka's, such as kafka_server_raft_metrics_.
@@ -223,6 +225,8 @@ def metrics(node: SampleNode) -> str:
     # The state of each broker is a metric only while one is registered.
     fields = {"brokerId": 1, "brokerHost": "127.0.0.1", "brokerPort": node.kafka_port}
     node.open("/register_broker", {"name": "RegisterBrokerRecord", "fields": fields}, "POST").close()
+    # The metrics of an API exist after its first request.
+    kafka_apis(node)
     lines = node.read_text("/metrics").splitlines()
     about = dict(it.split(" ", 3)[2:] for it in lines if it.startswith("# HELP"))
     kinds = dict(it.split(" ", 3)[2:] for it in lines if it.startswith("# TYPE"))
@@ -246,7 +250,7 @@ def metrics(node: SampleNode) -> str:
                 "**`/metrics` has the type, the labels and the meaning of each.** Some also exist with `_value` at the end, and quantiles "
                 "also with an ending like `_99thpercentile`."
             ),
-            kafka_metrics_table(it for it in kinds if it.startswith("kafka_")),
+            kafka_metrics_table(it for it in {*kinds, *QUOTA_METRICS} if it.startswith("kafka_")),
         ]
     )
 
@@ -315,7 +319,7 @@ SECTIONS = {
     "original": (
         "## Original API\n\nThese routes read and [write single records](../programs.md#the-original-endpoints). "
         "New programs should use `/v1` and Kafka's protocol. Each route that takes a broker's `internalUUID` also takes its id.\n\n"
-        "A successful write has the field `warning` and the header `YAKt-Warning` if it has ignored an unknown field, if its topic has no partitions "
+        "A successful write has the field `warning` and the header `YAKt-Warning` if it has ignored an unknown field of a record, if its topic has no partitions "
         "or a gap in their ids, or if its reassignment waits for a broker that was registered over HTTP. These routes have no dry run, "
         "and refuse a request for one."
     ),
